@@ -113,8 +113,8 @@ pub trait Admin {
     /// Lists the live sessions of all hosts that this client is allowed to see.
     async fn list_sessions(&self, timeout: Duration) -> Result<Vec<Session>, Failure>;
 
-    /// Lists the status records that the daemons of all hosts have registered with their liveness
-    /// checks.
+    /// Lists the status record of each host's daemon: whether the daemon is alive, whether it
+    /// leads, and why it cannot lead.
     async fn list_daemons(&self, timeout: Duration) -> Result<Vec<Instance>, Failure>;
 
     /// Lists the Consul or etcd servers, and whether each is up.
@@ -211,8 +211,10 @@ pub trait Admin {
         edit_all(self, "withdraw the switchover request", &[edit], timeout).await
     }
 
-    /// Drains a host in one group. `stand_ins` are the hosts expected to lead in its place: if one
-    /// of them is already drained in this group, fails with `Changed` and writes nothing.
+    /// Drains a host in one group, which bars the host from leading it.
+    ///
+    /// `stand_ins` are the hosts expected to lead in its place. If one of them is already drained
+    /// in this group, the call fails with `Changed` and writes nothing.
     async fn drain(
         &self,
         group: &str,
@@ -280,9 +282,10 @@ pub trait Admin {
         edit_all(self, &activity, &[edit], timeout).await
     }
 
-    /// Records in each of `groups` that the host belongs to the group. Rewriting an existing record
-    /// ends the host's hold-down, during which it lets others lead first after repeated VIP
-    /// failures.
+    /// Records in each of `groups` that the host belongs to the group.
+    ///
+    /// Rewriting an existing record has a second effect. A host that has repeatedly failed to keep
+    /// the VIP lets other hosts lead first for a while, and the rewrite ends that penalty.
     async fn enrol(&self, groups: &[&str], host: &str, timeout: Duration) -> Result<(), Failure> {
         let enrol = |&group| Edit::put(group, known_key(group, host), describe_known());
         let edits = Vec::from_iter(groups.iter().map(enrol));
@@ -322,16 +325,21 @@ pub trait Admin {
         is_held: bool,
         timeout: Duration,
     ) -> Result<(), Failure> {
-        // Empty the key rather than deleting it: in a group without any VIP record, no VIP would be
-        // treated as newly configured.
+        // To record that the VIP is no longer served, empty its key instead of deleting it. Hosts
+        // recognise a newly configured VIP only in a group that has at least one such key, so
+        // deleting the last key would disable that check.
         let content: &[u8] = if is_held { b"held" } else { b"" };
         let key = held_key(group, address);
         self.write_or_delete(group, &key, Some(content), timeout)
             .await
     }
 
-    /// Forces a failover in each group: deletes the voter list and the free lock's reference to it,
-    /// so that hosts wait only for the lock-delay before they take over.
+    /// Forces a failover in each group, so that hosts wait only for the lock-delay before they take
+    /// over.
+    ///
+    /// A lost leader leaves a list of its voters, the peers that could extend its lease. Hosts that
+    /// are not on that list must normally wait much longer. This call deletes the list, and the
+    /// free lock's reference to it.
     ///
     /// Each item of `locks` is a trigger key and the index at which its lock was read (`None` if
     /// the lock was missing). Returns one result for each: `Changed` if the lock has changed since.

@@ -62,7 +62,8 @@ impl Clusters {
         self.follows_majority.store(true, Ordering::Relaxed);
     }
 
-    /// Carries over the cluster choice from `last`, which a configuration reload replaces.
+    /// After a configuration reload, keeps trusting the cluster that was trusted before. `last` is
+    /// the tracker from the old configuration.
     pub(crate) fn inherit(&self, last: &Self) {
         if !std::ptr::eq(self, last) {
             lock(&self.votes).inherit(&lock(&last.votes));

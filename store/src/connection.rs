@@ -39,12 +39,13 @@ pub trait Connection: Clone + Send + Sync + 'static {
         previous: &PreviousSession,
     ) -> Self::Group;
 
-    /// Reads these locks before their groups start, and sets `confirmation` for each lock that is
-    /// abandoned (free, but not cleanly released), so that its lock-delay starts early.
+    /// Reads these locks at startup, before their groups run, so that the lock-delay can already
+    /// elapse while the groups start. Stores the result in `confirmation` for each lock that is
+    /// abandoned (free, but not cleanly released).
     ///
     /// A missing key is first created as an abandoned lock, unless it belongs to another program or
-    /// its last leader has left a voter list. After a failure no proof is set, and each group reads
-    /// its lock itself.
+    /// its last leader has left a `voters` key. After a failure no result is stored, and each group
+    /// reads its lock itself.
     ///
     /// The caller must ensure that no other process on this host can run these groups, since such a
     /// process could still extend the last leader's lease.
@@ -60,9 +61,11 @@ pub trait Connection: Clone + Send + Sync + 'static {
         timeout: Duration,
     ) -> impl Future<Output = Result<HostDrains, Failure>> + Send;
 
-    /// Returns the IP address of the store's raft leader; `None` if there is no leader, or it is
-    /// not identified by an IP address. Returns `0.0.0.0` if all that is known is that no
-    /// configured endpoint reports being the leader.
+    /// Returns the IP address of the store's raft leader.
+    ///
+    /// Returns `None` if there is no leader, or it is not identified by an IP address. Returns
+    /// `0.0.0.0` if the leader's address is unknown, and no configured endpoint reports being the
+    /// leader.
     fn store_leader(
         &self,
         timeout: Duration,
@@ -100,8 +103,9 @@ pub struct BindingSettings {
     pub value: String,
     /// The TTL of the session.
     pub ttl: Duration,
-    /// The lock-delay published in this host's candidate entry. Other hosts wait this long before a
-    /// takeover if there is no voter list.
+    /// The lock-delay that this host advertises to the other hosts. If this host fails as leader,
+    /// they wait this long before taking over, unless it has published another delay in the
+    /// `voters` key.
     pub lock_delay: Duration,
     /// The lock-delay that the store itself enforces after the session is invalidated.
     pub session_lock_delay: Duration,
@@ -110,16 +114,19 @@ pub struct BindingSettings {
     pub check_id: Option<String>,
     /// The priority as a candidate; higher is better.
     pub priority: i32,
-    /// Where this host listens for heartbeats as a candidate; `None` if it does not listen. After
-    /// changing this value, the sender must have the candidate entry registered again.
+    /// Where this host listens for the leader's heartbeats; `None` if it does not listen. The value
+    /// is published in the host's candidate key, so whoever changes it must also have that key
+    /// rewritten.
     pub contact: watch::Receiver<Option<Contact>>,
     /// The TTL of the daemon's liveness check: the session ends this long after the last
     /// [`PassLivenessCheck`](vip_core::election::call::Call::PassLivenessCheck). `None` if there is
     /// no liveness check.
     pub liveness_ttl: Option<Duration>,
-    /// This host's machine ID, if the host is a voter (a peer that extends the leader's lease). If
-    /// set, the trigger key is kept when its session ends, so that the leader can reacquire the
-    /// lock.
+    /// This host's machine ID; set only if the host takes part in vouching, by which peers keep a
+    /// leader in place while the store is unreachable.
+    ///
+    /// If it is set, the store keeps the trigger key when this host's session ends, so that a
+    /// leader that still has the VIP can reacquire the lock.
     pub machine: Option<MachineId>,
     /// Whether this host is a witness, which only extends the leader's lease and never leads.
     pub witness: bool,

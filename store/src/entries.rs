@@ -52,15 +52,15 @@ const MAX_ENTRY: usize = 1024;
 /// whose entry is longer than [`MAX_ENTRY`].
 const MAX_VIPS: usize = 600;
 
-/// The maximum size of a voter list that is read, in bytes. It fits [`MAX_CANDIDATES`] hosts with
-/// names of the maximum length.
+/// The maximum size of the `voters` key that is read, in bytes. It fits [`MAX_CANDIDATES`] hosts
+/// with names of the maximum length.
 const MAX_VOTERS: usize = 160 * 1024;
 
 /// The longest report of a host that is read, in bytes.
 pub const MAX_REPORT: usize = 4096;
 
-/// The upper limit for a voter list's `unlisted_wait`: how long hosts that are not on the list must
-/// wait before they take over.
+/// The upper limit for the wait that a leader can impose through its `voters` key. After that
+/// leader is lost, hosts that the key does not name must wait this out before they take over.
 const MAX_UNLISTED_WAIT: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// The maximum length of the `since` timestamp in a voter list, in bytes.
@@ -126,7 +126,8 @@ pub fn request_key(trigger_key: &str) -> String {
 }
 
 /// Returns the key that records who requested a switchover. It is written in the same transaction
-/// as the request, so it applies only to the request with the same index.
+/// as the request, so both keys have the same modification index. If the indexes differ, the record
+/// belongs to an older request.
 pub(crate) fn requester_key(trigger_key: &str) -> String {
     format!("{trigger_key}/{SWITCHOVER}-by")
 }
@@ -189,8 +190,8 @@ pub(crate) fn describe_member(contact: Contact, machine: Option<MachineId>) -> V
     })
 }
 
-/// Returns the content of the voter list. `since` is when the leader that writes the list began to
-/// lead.
+/// Serializes the `voters` key, in which the leader names the peers that can extend its lease.
+/// `since` is when that leader began to lead.
 pub(crate) fn describe_voters(
     voters: &Voters,
     vips: &[IpAddr],
@@ -265,7 +266,8 @@ fn add(
         return problem.map_or(Ok(()), Err);
     } else if let Some((value, session)) = name.strip_prefix(CANDIDATES).zip(entry.session.clone())
     {
-        // A host whose entry has no session is neither a candidate nor a witness.
+        // This branch and the next require a session. A key below `candidates/` or `witnesses/`
+        // that no session holds is ignored.
         check_capacity(&group.candidates, MAX_CANDIDATES)?;
         let read = candidate(value, session.clone(), &entry)?;
         group.versions.extend(read.version);
@@ -295,8 +297,9 @@ fn add(
             group.reports.push((value.to_owned(), entry.value.into()));
         }
     } else if let Some(address) = name.strip_prefix(REMOVED).or(name.strip_prefix(HELD)) {
-        // Like drains, these keys must never be skipped, so only the response size limits their
-        // number.
+        // These keys record which VIPs the group serves or has removed. Ignoring one could let a
+        // host add a VIP that it must not add. So their number has no limit, except for the size of
+        // the response.
         address.parse::<IpAddr>().map_err(|why| why.to_string())?;
         // Keep at most one byte, since it only matters whether the key is empty.
         let content = entry.value.iter().take(1).copied().collect();
@@ -354,7 +357,8 @@ fn member(value: &str, entry: &Entry) -> Result<Member, String> {
 struct CandidateRead {
     candidate: Candidate,
     vips: Vec<IpAddr>,
-    /// The item for [`GroupRead::versions`], if the entry has a version.
+    /// The host's session and its vip-elector version, for [`GroupRead::versions`]; `None` if the
+    /// entry names no version.
     version: Option<(SessionId, String)>,
 }
 
@@ -386,11 +390,11 @@ fn candidate(value: &str, session: SessionId, entry: &Entry) -> Result<Candidate
     })
 }
 
-/// Parses the voter list. Also returns the VIPs of the leader that wrote it, and the parse error,
-/// if any.
+/// Parses the `voters` key, in which the leader names the peers that can extend its lease. Also
+/// returns that leader's VIPs, and the parse error, if any.
 ///
-/// A malformed list is treated as having no voters, so that every host waits until the last leader
-/// has certainly given up the VIP.
+/// A malformed key is treated as naming no hosts. That is the safe choice: hosts that are not named
+/// wait until the last leader has certainly given up the VIP.
 fn voters(entry: &Entry) -> (VotersRead, Vec<IpAddr>, Option<String>) {
     let (wire, problem) = match parse::<WireVoters>(entry, MAX_VOTERS) {
         Ok(wire) => (wire, None),

@@ -16,7 +16,8 @@ pub struct Edit<'a> {
     /// Other keys that must not exist for the edit to succeed. Only as many are checked as fit into
     /// one transaction.
     pub(crate) missing: Vec<String>,
-    /// A second key and its content, which are written first in the same transaction.
+    /// An extra key and its content, such as the record of who requested a switchover. It is
+    /// written just before the main key, in the same transaction.
     pub(crate) annotation: Option<(String, Vec<u8>)>,
 }
 

@@ -26,7 +26,8 @@ pub struct GroupState {
 pub struct TriggerKey {
     /// The state of the lock.
     pub lock: LockState,
-    /// The value as vip-manager sees it; empty if there is none.
+    /// The key's value as text, which is what the separate vip-manager daemon reads as the leader's
+    /// name. Empty if there is no value.
     pub value: String,
     /// `Some` if the trigger key is a plain key rather than a lock (on Consul, if it lacks the lock
     /// flag), whether or not a session holds it.
@@ -56,7 +57,8 @@ pub enum Ownership {
         /// Advice on what the operator should do instead of using this key.
         instead: &'static str,
     },
-    /// Unknown: this client may not read the sibling keys that would identify the key as Patroni's.
+    /// The owner is unknown. Patroni's leader key is recognised by the `initialize` and `config`
+    /// keys next to it, and this client may not read those.
     Hidden {
         /// The missing permissions, in the store's ACL syntax.
         rights: Vec<String>,
@@ -68,15 +70,15 @@ pub enum Ownership {
 pub struct GroupEntries {
     /// The entries as parsed for the election.
     pub read: GroupRead,
-    /// The trigger value and session of each candidate entry, including entries that the election
-    /// ignores.
+    /// The name and session of each host that has registered as a candidate for leader. Includes
+    /// registrations that the election ignores, such as malformed ones.
     pub registered: Vec<(String, SessionId)>,
     /// When each candidate or witness registered, by trigger value.
     pub since: BTreeMap<String, String>,
-    /// When the leader that wrote the voter list began to lead.
+    /// When the leader began to lead, as it recorded in the group's `voters` key.
     pub led_since: Option<String>,
-    /// The author and time of each drain, by trigger value. A drain whose content cannot be parsed
-    /// is missing here, but is still listed in `read`.
+    /// Who drained each host and when, by host name. If a drain key's content cannot be parsed, the
+    /// host is missing from this map, but still counts as drained.
     pub attributions: BTreeMap<String, Attribution>,
     /// The most recent change of leader in the group's history.
     pub last_move: Option<Move>,
@@ -116,7 +118,7 @@ impl GroupEntries {
 }
 
 impl Attribution {
-    /// Returns a `Attribution` with the author `by` and the current time.
+    /// Returns an `Attribution` with the author `by` and the current time.
     pub fn now(by: &str) -> Self {
         Self {
             by: by.to_owned(),
@@ -124,7 +126,7 @@ impl Attribution {
         }
     }
 
-    /// Serializes the note as JSON, for storing in a key.
+    /// Serializes the author and time as JSON, for storing in a key.
     pub(crate) fn to_bytes(&self) -> Vec<u8> {
         // Strings always serialise.
         serde_json::to_vec(self).unwrap_or_default()

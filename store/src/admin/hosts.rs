@@ -108,8 +108,9 @@ impl Instance {
         })
     }
 
-    /// Returns the host's trigger value and the service's sequence number (see `service_id`);
-    /// `None` if the service does not belong to the group with trigger key `key`.
+    /// Parses the service ID into the host's name and the service's number. The number is 1 unless
+    /// the daemon has registered further services for the same group. Returns `None` if the service
+    /// does not belong to the group with trigger key `key`.
     pub fn host_of(&self, key: &str) -> Option<(&str, usize)> {
         let rest = self.id.strip_prefix(LIVENESS_SERVICE)?.strip_prefix('/')?;
         let rest = rest.strip_prefix(key)?;

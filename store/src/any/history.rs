@@ -147,7 +147,8 @@ impl AnyAdmin {
     }
 }
 
-/// Returns the author stored in a key that contains a [`Attribution`].
+/// Returns the user named in a drain or switchover-requester key, whose value is an [`Attribution`]
+/// as JSON.
 fn author(key: &Key) -> Option<String> {
     let attribution: Attribution = serde_json::from_slice(&key.value).ok()?;
     Some(attribution.by).filter(|by| !by.is_empty())

@@ -23,9 +23,10 @@ impl Cluster {
     fn is(&self, other: &Self) -> bool {
         match (self, other) {
             (Self::Id(one), Self::Id(other)) => one == other,
-            // Servers can be replaced, so two lists that overlap by half are the same cluster. One
-            // of three is too few: a cluster still lists a server that was reinstalled as a cluster
-            // of its own.
+            // Consul clusters are compared by their server lists. Servers can be replaced, so two
+            // lists count as the same cluster if they share at least half of the longer list. A
+            // lower threshold would be wrong: if X of [X, Y, Z] is reinstalled as its own cluster
+            // [X], the two lists still share one of three.
             (Self::Servers(one), Self::Servers(other)) => {
                 one.intersection(other).count() * 2 >= one.len().max(other.len())
             }
@@ -59,8 +60,9 @@ struct Endpoint {
     vote: Option<Cluster>,
     /// The cluster that the endpoint last reported.
     named: Option<Cluster>,
-    /// The endpoint's last response, unmodified. In contrast, the server list in `named` is also
-    /// updated from the responses of other endpoints.
+    /// The cluster exactly as this endpoint last reported it, kept to detect a repeated response.
+    /// The field `named` starts as the same value, but is updated when other endpoints report a
+    /// newer Consul server list.
     answer: Option<Cluster>,
 }
 
@@ -121,8 +123,12 @@ impl Votes {
         self.0[number].vote = None;
     }
 
-    /// Updates the stored Consul server lists after a membership change. Servers may be replaced
-    /// one by one, or all at once if a majority of the endpoints reports the new list.
+    /// Updates the Consul server list stored for each endpoint, after one endpoint has reported the
+    /// list `cluster`.
+    ///
+    /// Stored lists that overlap enough with the new one are replaced, which handles servers being
+    /// replaced one by one. If most endpoints report the new list, all votes move to it, which
+    /// handles all servers being replaced at once.
     fn follow_servers(&mut self, cluster: &Cluster) {
         let naming = self
             .0

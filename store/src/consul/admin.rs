@@ -46,9 +46,10 @@ impl Admin for Client {
         timeout: Duration,
     ) -> Result<Vec<GroupState>, Failure> {
         let read = Client::read_groups(self, groups, timeout).await?;
-        // A transaction silently omits keys that the ACL hides. A leader always has an entry below
-        // its trigger key, so if none is visible, repeat the read as a prefix query, which reports
-        // the missing permission.
+        // Detect a missing ACL permission, since a transaction silently omits keys that the token
+        // may not read. A leader always has a key below the trigger key, so a held lock with
+        // nothing below it is suspicious. Repeat that read as a prefix query, which reports the
+        // missing permission.
         let is_bare = |keys: &GroupKeys| {
             let entry = keys.key.entry.as_ref();
             entry.is_some_and(|key| key.session.is_some()) && keys.below.entries.is_empty()
@@ -188,8 +189,9 @@ impl Admin for Client {
             .zip(edits);
         let indexes = results.map(|(keys, edit)| match keys?.last() {
             Some((_, entry)) => Ok(entry.modify_index),
-            // A missing index is an error only when creating a switchover request; no caller uses
-            // the index of other edits.
+            // Consul returned no key for this edit, so the index of the write is unknown. That is
+            // an error only when creating a switchover request, the one edit whose index a caller
+            // uses.
             None if edit.index == Some(0) => Err(unavailable(activity, REQUEST_MISSING)),
             None => Ok(0),
         });

@@ -20,8 +20,8 @@ const CAPACITY_FOR_CHECKS: usize = 3 * 1024 * 1024;
 /// status 1, which is how most programs report failure.
 const SCRIPTS: [&str; 2] = ["script", "docker"];
 
-/// The intervals of an agent's script checks, by check ID, formatted as Go formats durations.
-/// Consul before 1.11 may report none; the text is empty then.
+/// Maps the ID of each of an agent's script checks to its interval, such as `10s`. The interval may
+/// be empty, because Consul before 1.11 does not always report it.
 pub type Scripts = BTreeMap<String, String>;
 
 /// The answer to one read of a node's checks.

@@ -30,10 +30,12 @@ pub struct ConsulGroup {
     settings: BindingSettings,
     liveness: Option<Liveness>,
     published: Published,
-    /// The Consul node that this group's sessions belong to, learned from a session or from the
-    /// liveness check. It is cached so that switching endpoints does not bind a session to another
-    /// host's health. It is cleared only when that node's agent is gone and no session is left on
-    /// the node.
+    /// The Consul node on which this group creates its sessions, learned from a session or from the
+    /// liveness check.
+    ///
+    /// Without this cache, a session created through another endpoint would belong to that agent's
+    /// node, and depend on another host's health. The cache is cleared only when the node's agent
+    /// is gone and no session is left on the node.
     session_node: Mutex<Option<String>>,
     /// When Consul last refused a session for an unknown node; `None` once a session was created.
     node_lost_at: Mutex<Option<Instant>>,
@@ -83,8 +85,10 @@ impl ConsulGroup {
                 let deadline = Deadline::within(timeout);
                 let created = self.create(&name, liveness, timeout).await;
                 if let (Err(_), Some(liveness)) = (&created, &self.liveness) {
-                    // Update the service's published status here. That normally happens when the
-                    // liveness check is refreshed, which requires a session.
+                    // Session creation failed, but other hosts should still see why this host
+                    // cannot lead. So update the status in this daemon's Consul service here. The
+                    // usual update happens on each refresh of the liveness check, which does not
+                    // run without a session.
                     liveness.update_service(deadline).await;
                 }
                 created.map(Answer::Created)
@@ -218,9 +222,12 @@ impl crate::Group for ConsulGroup {
         self.settings.can_share_session(&other.settings)
     }
 
-    /// Renames the liveness service if an earlier set of session-sharing groups with the same
-    /// trigger key already uses its name. A session that other groups still use may be bound to
-    /// that service's check.
+    /// Gives this group's Consul liveness service a unique name when the group starts a new set of
+    /// session-sharing groups.
+    ///
+    /// `earlier` counts the sets that were started under the same trigger key before. Other groups
+    /// may still use a session that is bound to the check of such a set, so its service name must
+    /// not be reused.
     fn begins_class(&mut self, earlier: usize) {
         if let Some(liveness) = self.liveness.as_mut().filter(|_| earlier > 0) {
             liveness.rename(&self.settings, earlier + 1);

@@ -244,8 +244,9 @@ impl Client {
         }
     }
 
-    /// Returns the current transport if its credentials differ from those of the `denied`
-    /// transport. If they are still the same, reloads the token file first and compares again.
+    /// After Consul has denied a request, returns a transport with different credentials to retry
+    /// with; `None` if there is none. `denied` is the transport that the request used. If the
+    /// credentials are still unchanged, the token file is reloaded first.
     async fn with_other_secrets(
         &self,
         denied: &Transport,

@@ -45,9 +45,12 @@ impl Client {
     }
 }
 
-/// Returns the transaction for a forced failover: it deletes the voter list `list`, and resets the
-/// free lock's flags, which referred to that list. `index` is the index at which the lock was read;
-/// `None` if the lock was missing.
+/// Returns the transaction for a forced failover, which ends the extra wait for a lost leader whose
+/// peers might still be extending its lease.
+///
+/// It deletes the key `list`, which names those peers, and removes the reference to that key from
+/// the free lock's flags. `index` is the index at which the lock was read; `None` if the lock was
+/// missing.
 pub(super) fn forced_failover<'a>(key: &'a str, index: Option<u64>, list: &'a str) -> Part<'a> {
     let operations = vec![
         index.map_or(Op::CheckNotExists(key), |index| Op::CheckIndex(key, index)),

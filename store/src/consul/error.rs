@@ -117,8 +117,8 @@ fn kind_of(operation: Operation, status: StatusCode, body: &[u8]) -> Option<Fail
         // Consul after 1.11, and 1.8 with ACLs, return this error for a missing service. Without
         // ACLs, 1.8 reports success.
         Operation::RemoveService if body_has("Unknown service") => return None,
-        // Both mean that there is no such check. The first text comes from Consul with ACLs or
-        // after 1.11, the second one from older versions without ACLs.
+        // Both error texts mean that the agent has no such check. "Unknown check" comes from Consul
+        // with ACLs or after 1.11, and the TTL text from older versions without ACLs.
         Operation::PassCheck
             if body_has("Unknown check") || body_has("does not have associated TTL") =>
         {
@@ -213,8 +213,8 @@ fn hint(
 
 /// Classifies a rolled-back transaction by the errors that Consul reports for its operations.
 ///
-/// If there are several errors, the most informative one wins: an invalid session over the state of
-/// the lock, and the state of the lock over a changed key.
+/// If several operations failed, the most informative error decides. For example, "invalid session"
+/// takes precedence over "lock is already held", which takes precedence over a failed index check.
 pub(super) fn sort_rollback(request: &Request, reasons: &[String]) -> Failure {
     let kinds: Vec<FailureKind> = reasons
         .iter()

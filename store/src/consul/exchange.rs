@@ -47,8 +47,8 @@ impl Reply {
         })
     }
 
-    /// Fails if an answer is only empty because the ACL hides its content, which Consul reports
-    /// since 1.11.
+    /// Returns a `Denied` failure if Consul says that ACLs have filtered this response, which it
+    /// reports since 1.11. Call this on an empty response, to tell "hidden" from "does not exist".
     pub(super) fn unless_hidden(&self, request: &Request) -> Result<(), Failure> {
         let filtered = self.headers.get("x-consul-results-filtered-by-acls");
         if filtered.is_some_and(|value| value == "true") {

@@ -151,8 +151,9 @@ impl Client {
         })
     }
 
-    /// Like [`watch_shared_prefix`](Self::watch_shared_prefix), but returns only the index. It requests only key
-    /// names, which is much cheaper than a full listing for both Consul and this client.
+    /// Waits with a blocking query until a key under `key_prefix` changes, and returns only the new
+    /// index. It requests key names without values, which is much cheaper than a full listing for
+    /// both Consul and this client.
     ///
     /// # Errors
     /// See [`Failure`].

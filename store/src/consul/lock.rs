@@ -23,11 +23,16 @@ impl KeyRead {
     }
 }
 
-/// The upper 32 bits of the flags of a lock that has a voter list (a "guarded" lock); the lower 32
-/// bits are the list's number. Programs that know only [`LOCK_FLAG`] do not touch such a key.
+/// Marks a lock whose leader has published a list of voters, the peers that can extend its lease.
+/// This constant fills the upper 32 bits of the key's Consul flags, and the list's number fills the
+/// lower 32.
+///
+/// Such flags differ from [`LOCK_FLAG`], so programs that know nothing about voters do not take the
+/// lock.
 const GUARD: u64 = 0x7669_7076 << u32::BITS;
 
-/// Returns the Consul flags for a lock that refers to the voter list with this number.
+/// Returns the Consul flags that mark a key as a lock and also encode `list`, the number of the
+/// leader's current list of voters.
 pub const fn guard_flags(list: ListNumber) -> u64 {
     // Widening: `u64::from` is not const.
     GUARD | list.0.get() as u64

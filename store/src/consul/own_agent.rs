@@ -124,8 +124,9 @@ impl OwnAgent {
             return None;
         }
         self.scripts = scripts;
-        // Compare with the previous request's send time, since the agent may have produced that
-        // response at any moment afterwards.
+        // Report a possible agent restart if a connection broke after the previous request was
+        // sent. The send time is used, not the arrival of the response, because the agent may have
+        // responded and then restarted before that response was processed.
         let interrupted_at = client.interrupted_at();
         Some(Answer {
             shown,

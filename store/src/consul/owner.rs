@@ -59,8 +59,9 @@ impl Client {
             .iter()
             .filter_map(|key| Some((*key, patroni_siblings(key)?)))
             .collect();
-        // Read `config` only where `initialize` exists, because many programs have a `config` key,
-        // and it may be large.
+        // Patroni's leader key is recognised by two sibling keys, `initialize` and `config`. Read
+        // `initialize` first, and `config` only where that exists, because many programs have a
+        // `config` key, and it may be large.
         for sibling in 0..2 {
             let mut found = Vec::new();
             for some in suspects.chunks(OPERATIONS) {
@@ -77,9 +78,11 @@ impl Client {
         Ok(suspects.into_iter().map(|(key, _)| key).collect())
     }
 
-    /// Checks a session that holds the key without the lock flag, and returns the owner if the
-    /// session belongs to another program. It may instead be a vip-elector leader whose key was
-    /// overwritten by a plain write.
+    /// Determines whether the session `holder` belongs to another program, and returns that owner
+    /// if so.
+    ///
+    /// It is called when a session holds the key but the key lacks the lock flag. That alone proves
+    /// nothing, because a plain write also removes the flag from a vip-elector leader's key.
     async fn foreign_holder(
         &self,
         key: &str,
@@ -95,8 +98,9 @@ impl Client {
         if OUR_SESSIONS.iter().any(|ours| name.starts_with(ours)) {
             return Ok(None);
         }
-        // The token may be unable to see other nodes' sessions, but a vip-elector leader's session
-        // also holds a candidate entry.
+        // The session's name does not identify it as vip-elector's, but the token may be unable to
+        // read other nodes' sessions. So also look below the trigger key, where the session of a
+        // vip-elector leader always holds a key.
         let (prefix, fresh) = (entries::prefix(key), Consistency::Consistent);
         let below = self.watch_prefix(&prefix, 0, Duration::ZERO, fresh, deadline.left());
         let below = match below.await {

@@ -36,9 +36,11 @@ const MAX_ATTEMPTS: u32 = 4;
 /// The number of transaction operations needed to create a missing key as an abandoned lock.
 const TO_MARK: usize = 2;
 
-/// Reads up to [`LOCKS`] locks, creates the missing ones as abandoned, and sets `confirmation` for each
-/// abandoned lock. Errors are ignored: each group then reads its lock itself, and reports the
-/// error.
+/// Reads up to [`LOCKS`] locks at startup, so that their lock-delays can start early. For each
+/// abandoned lock (free, but not cleanly released), stores the result in its `confirmation`.
+/// Missing keys are first created as abandoned locks.
+///
+/// Errors are ignored: each group then reads its lock itself, and reports the error.
 pub async fn confirm(client: &Client, locks: &[LockToConfirm]) {
     let keys: Vec<&str> = locks.iter().map(|lock| &*lock.key).collect();
     let Ok(foreign) = client.patroni_keys(&keys, TIMEOUT).await else {
@@ -77,8 +79,11 @@ async fn try_confirm(client: &Client, locks: &[LockToConfirm]) -> bool {
     true
 }
 
-/// Creates missing trigger keys as abandoned locks, except where the last leader has left a voter
-/// list. Returns false if any write failed because its key or a voter list exists.
+/// Creates missing trigger keys as abandoned locks (free, but not cleanly released). A group is
+/// skipped if its last leader has left a `voters` key, since peers may still be extending that
+/// leader's lease.
+///
+/// Returns false if any write failed because the trigger key or the `voters` key exists.
 async fn mark(client: &Client, locks: &[&LockToConfirm]) -> bool {
     let lists: Vec<String> = locks
         .iter()

@@ -34,7 +34,8 @@ pub enum Verdict {
 }
 
 impl Verdict {
-    /// Returns the verdict for a failure that was not the expected one.
+    /// Converts an unexpected failure of a permission test: `Denied` if the ACL refused the
+    /// request, and otherwise `Unknown`.
     pub fn of(failure: Failure) -> Self {
         if failure.kind == FailureKind::Denied {
             Self::Denied(failure.message)
@@ -82,7 +83,8 @@ pub struct CheckSettings {
 }
 
 impl Client {
-    /// Returns the address of the raft leader, as the server that answers knows it. Needs no right.
+    /// Returns the address of the raft leader, as the server that answers knows it. Needs no ACL
+    /// permission.
     ///
     /// # Errors
     /// See [`Failure`].
@@ -93,7 +95,7 @@ impl Client {
         Ok(Some(leader).filter(|leader| !leader.is_empty()))
     }
 
-    /// Returns how many servers have a vote. Needs no right.
+    /// Returns the number of Consul servers that are raft voters. Needs no ACL permission.
     ///
     /// # Errors
     /// See [`Failure`].
@@ -141,7 +143,9 @@ impl Client {
         self.try_session(Some(node), timeout).await
     }
 
-    /// Like `may_create_session`, but `node` may be `None` for the agent's own node.
+    /// Tests whether the token may create a session on `node` (`None` for the agent's own node), by
+    /// requesting an invalid one. Also returns the lowest and highest TTL that the servers accept,
+    /// if Consul's error names them.
     pub(super) async fn try_session(
         &self,
         node: Option<&str>,
@@ -199,8 +203,9 @@ impl Client {
         );
         match self.send(&request, Deadline::within(timeout)).await {
             Ok(_) => Verdict::Allowed,
-            // The expected rollback arrives as an error for `Operation::WriteService`, so classify
-            // it by its cause.
+            // The test transaction is meant to roll back, and the rollback arrives here as an
+            // error. Its cause gives the result: an ACL error means denied, and a stale index means
+            // that the ACL allowed the write.
             Err(failure)
                 if failure.has(&Cause::NoPermission) || failure.has(&Cause::UnknownToken) =>
             {

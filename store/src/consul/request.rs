@@ -6,7 +6,8 @@ use crate::admin::LIVENESS_SERVICE;
 use crate::consul::rule::Rule;
 use crate::consul::tenancy::Tenancy;
 
-/// The kind of a request. It decides how the answer is classified and which right is needed.
+/// The kind of a request. It decides how the response is classified, and which ACL permission an
+/// error message names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Operation {
     CreateSession,
@@ -26,8 +27,9 @@ pub(super) enum Operation {
 }
 
 impl Operation {
-    /// Returns the ACL rules that allow this operation on `about`, which is a trigger key or a
-    /// node. If it is `None`, the rules have a placeholder or apply to all.
+    /// Returns, for error messages, the ACL rules that this operation needs. `about` is the trigger
+    /// key or the node to name in the rules. If it is `None`, a placeholder such as `<trigger key>`
+    /// is used.
     fn right(self, about: Option<&str>) -> String {
         let key = about.unwrap_or("<trigger key>");
         let rule = match self {
@@ -66,7 +68,8 @@ pub(super) enum Method {
 #[derive(Clone, Debug)]
 pub(super) struct Request {
     pub(super) operation: Operation,
-    /// What the request does, as it follows "cannot" in messages: `read key 'x'`.
+    /// A description of the request for error messages, such as `read key 'x'`, which is shown as
+    /// "cannot read key 'x'".
     pub(super) activity: String,
     pub(super) method: Method,
     about: Option<String>,
@@ -137,8 +140,8 @@ impl Request {
         self.segments.first().is_none_or(|first| first != "status")
     }
 
-    /// Returns whether the request may need a permission that the election depends on: for this
-    /// host's session or for a trigger key.
+    /// Returns whether the election cannot work if Consul denies this request. That applies to
+    /// creating or renewing this host's session, reading a key, and transactions.
     pub(super) const fn is_vital(&self) -> bool {
         matches!(
             self.operation,
@@ -175,8 +178,9 @@ impl Request {
         self.query.iter().any(|(name, _)| *name == "consistent")
     }
 
-    /// Returns whether a prompt response shows that the agent reaches a raft leader. That is not so
-    /// for blocking queries, stale reads and agent-local requests.
+    /// Returns whether Consul needs a raft leader to answer this request, and should answer
+    /// promptly. Such requests show whether the agent can reach the leader. Blocking queries, stale
+    /// reads and agent-local requests do not.
     pub(super) fn needs_majority(&self) -> bool {
         let is_local = self
             .segments

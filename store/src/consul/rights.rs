@@ -15,8 +15,9 @@ use crate::consul::transport::Transport;
 const TIMEOUT: Duration = Duration::from_secs(3);
 
 impl Client {
-    /// Creates a client for a transport. If the token comes from vip-manager's config file and only
-    /// requests without it are allowed, the client omits the token.
+    /// Creates a client for a transport. A token taken from vip-manager's config file may be too
+    /// weak for an election; the client then sends no token, if the agent's default token has the
+    /// needed permissions.
     pub fn of(transport: Transport, thread: Option<RuntimeThread>) -> Self {
         Self::over(
             transport,

@@ -195,10 +195,10 @@ fn body(new: NewService<'_>) -> Vec<u8> {
             name: new.name,
             notes: new.notes,
             ttl: format!("{}ms", new.ttl.as_millis()),
-            // Without this initial status, the agent first syncs the check as critical. If the
-            // agent has lost the service but the servers still have it, that invalidates any
-            // session bound to the check (on Consul 1.8.7 it always did, and with this status
-            // never).
+            // Register the check as passing, because by default the agent first syncs it to the
+            // servers as critical. That matters when the agent has lost the service but the servers
+            // still have it: the critical state would invalidate every session bound to the check.
+            // On Consul 1.8.7, that always happened without this status, and never with it.
             status: "passing",
             deregister_critical_service_after: format!("{}ms", new.abandoned_after.as_millis()),
         },
@@ -242,7 +242,8 @@ struct WireMeta<'a> {
     since: &'a str,
     #[serde(skip_serializing_if = "Option::is_none")]
     why: Option<String>,
-    /// Separated by spaces, because the metadata has only strings.
+    /// The machine-readable codes for why the host cannot lead. They are joined with spaces,
+    /// because Consul's service metadata holds only strings.
     #[serde(skip_serializing_if = "String::is_empty")]
     why_codes: String,
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -108,9 +108,9 @@ impl TokenFileState {
     }
 }
 
-/// Returns whether `token` looks like a truncated UUID while the old token has a full UUID's
-/// length, which suggests a half-written file. Truncation cannot be detected in other token
-/// formats.
+/// Returns whether `token` seems to come from a half-written file: it is only the beginning of a
+/// UUID, while the previous token had the length of a full UUID. Truncation cannot be detected in
+/// other token formats.
 fn is_cut_off(token: &SecretString, old_length: usize) -> bool {
     const UUID: &str = "00000000-0000-0000-0000-000000000000";
     let shape = token

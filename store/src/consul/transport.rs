@@ -33,8 +33,8 @@ pub struct Transport {
     tenancy: Arc<Tenancy>,
 }
 
-/// The Consul token from vip-manager's config file. It is omitted if only requests without it are
-/// allowed.
+/// A Consul token taken from vip-manager's config file, which may be too weak for an election. If
+/// it is, and the agent's default token is sufficient, requests are sent without a token.
 #[derive(Clone)]
 pub(super) struct BorrowedToken {
     pub(super) token: HeaderValue,
@@ -121,8 +121,8 @@ impl Transport {
         self.borrowed().is_some_and(|borrowed| !borrowed.is_tried)
     }
 
-    /// Returns a copy that always uses `token`, without the choice between vip-manager's token and
-    /// none.
+    /// Returns a copy that always sends `token` (`None` for no token), and never falls back to
+    /// another choice. It is used to test that token's permissions.
     pub(super) fn only_with(&self, token: Option<HeaderValue>) -> Self {
         Self {
             token,
@@ -131,8 +131,8 @@ impl Transport {
         }
     }
 
-    /// Returns a copy that uses `token`, and records that the choice between vip-manager's token
-    /// and none has been made.
+    /// Returns a copy that records the result of the permission test: `token` is vip-manager's
+    /// token if requests should send it, and `None` if they should send no token.
     pub(super) fn with_choice(&self, token: Option<HeaderValue>) -> Self {
         let tried = |borrowed| BorrowedToken {
             is_tried: true,
@@ -145,8 +145,9 @@ impl Transport {
         }
     }
 
-    /// Carries over state from `last`, the transport being replaced: the trusted cluster and, if
-    /// vip-manager's token is unchanged, the decision whether to send it.
+    /// Copies state from `last`, the transport that this one replaces. This keeps the choice of
+    /// which Consul cluster to trust. If the token from vip-manager's config file is unchanged, it
+    /// also keeps the decision whether to send that token.
     pub(super) fn after(self, last: &Self) -> Self {
         if let Some((new, old)) = self.clusters().zip(last.clusters()) {
             new.inherit(old);

@@ -94,11 +94,11 @@ pub(crate) type Keys = Vec<(String, Entry)>;
 /// One group's operations within a transaction that several groups may share.
 #[derive(Clone, Debug)]
 pub(super) struct Part<'a> {
-    /// The kind of request, which decides the right that is needed.
+    /// The kind of request, which decides which ACL permission an error message names.
     pub(super) operation: Operation,
     /// The trigger key.
     pub(super) key: &'a str,
-    /// What the part does, as it follows "cannot" in the message of a failure.
+    /// A description of these operations for error messages, which show it as "cannot {activity}".
     pub(super) activity: &'a str,
     /// The operations. All of them are carried out, or none.
     pub(super) operations: Vec<Op<'a>>,

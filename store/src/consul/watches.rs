@@ -1,8 +1,8 @@
 //! Driver: watches the groups' keys in Consul. Groups whose trigger keys have the same parent
-//! prefix (a "folder") share two blocking queries on that prefix.
+//! prefix share two blocking queries on that prefix.
 //!
-//! Each pending blocking query (an "open read") occupies a connection. An agent accepts 200
-//! connections from one address
+//! Each pending blocking query occupies a connection. An agent accepts 200 connections from one
+//! address
 //! (<https://developer.hashicorp.com/consul/docs/agent/config/config-files#http_max_conns_per_client>),
 //! which all processes of a host share. So a process has at most [`MAX_OPEN_READS`] pending
 //! queries, and polls for everything else. A watch's result is only a hint; the leader's lease
@@ -40,8 +40,9 @@ const MAX_OPEN_READS: usize = 12;
 const POLLS: usize = 2;
 const POLL_PAUSE: Duration = Duration::from_secs(1);
 
-/// How long to wait for a stale listing to catch up with the raft leader's index: `SHOWN_WITHIN`,
-/// plus `SHOWN_FOR_EACH_GROUP` for each group. Progress is checked every `READ_PAUSE`.
+/// How long the cache, which stale reads fill, may lag behind the raft leader's index before the
+/// keys are fetched from the leader instead. The limit is `SHOWN_WITHIN`, plus
+/// `SHOWN_FOR_EACH_GROUP` for each group. Progress is checked every `READ_PAUSE`.
 const SHOWN_WITHIN: Duration = Duration::from_millis(500);
 const SHOWN_FOR_EACH_GROUP: Duration = Duration::from_micros(500);
 const READ_PAUSE: Duration = Duration::from_millis(50);
@@ -113,8 +114,9 @@ struct PrefixWatch {
     /// leader.
     failures: [Mutex<Failures>; 2],
     streams: Mutex<Vec<JoinHandle<()>>>,
-    /// Set by the first watch; the blocking queries start only then. With thousands of groups, that
-    /// is seconds after the first group is added, and earlier listings would be wasted.
+    /// Set when a group first watches this prefix; the shared blocking queries do not start before
+    /// that. With thousands of groups, the first watch comes seconds after the first group is
+    /// added, and nothing would use the listings fetched in between.
     is_watched: SetOnce<()>,
     /// Whether Consul denies listing the prefix. In that case, each group watches its own keys.
     refused: AtomicBool,
@@ -210,8 +212,9 @@ impl PrefixWatches {
             }
             (Some(prefix), _) => {
                 let _ = prefix.is_watched.set(());
-                // This watch waits on the cache and holds no request open, so it may wait longer
-                // than `WATCH_WAIT`.
+                // This watch only waits for the local cache to change, and holds no HTTP request
+                // open. So it may wait longer than the 10 s limit of a blocking query, if the
+                // caller's timeout allows.
                 let until = Instant::now() + timeout.min(WATCH_WAIT.max(timeout * 3 / 4));
                 Either::Right(async move {
                     prefix.wait(key, watch, until).await?;

@@ -115,9 +115,9 @@ impl Liveness {
             .find_map(|source| source())
     }
 
-    /// Records the latency of a request to the Consul servers. Above a quarter of the check's TTL,
-    /// the servers are considered slow for a while, because a registration needs several writes
-    /// within one TTL.
+    /// Records how long a request to the Consul servers took. If it took more than a quarter of the
+    /// check's TTL, updates of the service are postponed for ten times that latency. An update
+    /// needs several writes, and the check could expire while they are pending.
     pub(super) fn record_answer(&self, took: Duration) {
         if took > self.ttl / 4 {
             let mut until = lock(&self.slow_until);
@@ -202,16 +202,19 @@ impl Liveness {
         Ok(())
     }
 
-    /// Takes over refreshing those of an adopted session's `checks` that are vip-elector liveness
-    /// checks. They differ from this group's check if another group came first in the process that
-    /// created the session.
+    /// Takes over refreshing the liveness checks of a session inherited from the previous daemon
+    /// process. `checks` are all checks bound to that session; those that are not vip-elector's are
+    /// ignored.
+    ///
+    /// A shared session's check is named after the first group that used it, so its name may differ
+    /// from that of this group's own check.
     pub(super) fn adopt_checks(&self, checks: Vec<String>) {
         let ours = |check: &String| {
             check.starts_with(&format!("service:{LIVENESS_SERVICE}/")) && *check != self.check
         };
         lock(&self.older).extend(checks.into_iter().filter(ours));
-        // The previous process registered these services, maybe with another token. So they are
-        // registered again.
+        // Force the next update to register the services again, because the previous process may
+        // have registered them with another ACL token.
         *lock(&self.registered) = None;
     }
 
@@ -294,8 +297,9 @@ impl Liveness {
         let deadline = Deadline::within(timeout);
         let agent = self.agent();
         let agent = agent.as_ref().unwrap_or(client);
-        // Before Consul 1.15, the agent removes a service from the servers with the token that it
-        // was registered with. So register it again first if the token has changed.
+        // If the ACL token has changed, register the service again before removing it. Before
+        // Consul 1.15, the agent removes a service from the servers with the token of its
+        // registration, and the old token may no longer be valid.
         loop {
             let token = agent.token();
             if lock(&self.registered)
@@ -394,8 +398,11 @@ impl Liveness {
         self.is_in_doubt.store(is_unanswered, Ordering::Relaxed);
     }
 
-    /// Returns whether the agent may have applied the last, unanswered registration. The agent does
-    /// not reveal which token a registration used, so this also requires an unchanged token.
+    /// Returns whether the agent may already have the registration that is about to be sent,
+    /// because the last attempt got no response.
+    ///
+    /// Returns false if the ACL token has changed. The agent does not reveal which token a
+    /// registration used, so the service must then be registered again in any case.
     fn may_have(&self, agent: &Client) -> bool {
         let has_token = |registered: &Registered| registered.token == agent.token();
         self.is_in_doubt.load(Ordering::Relaxed)
@@ -451,7 +458,8 @@ impl Liveness {
         checks.filter_map(of).collect()
     }
 
-    /// Returns whether we lead, according to the last attempt to register the service.
+    /// Returns the role in the last attempt to register the service: `true` for leader. `None`
+    /// before the first attempt.
     fn leads(&self) -> Option<bool> {
         let since = lock(&self.since);
         since.as_ref().map(|(leads, _)| *leads)

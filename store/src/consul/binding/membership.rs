@@ -21,8 +21,8 @@ use crate::text::shorten;
 /// servers, which takes one round trip.
 const CHECK_TRAVELS: Duration = Duration::from_millis(20);
 
-/// The minimum remaining time for another attempt. With less, a retry would only replace Consul's
-/// error with a timeout.
+/// Session creation is retried only if at least this much of its timeout is left. A later retry
+/// would probably time out, which would hide Consul's more useful error.
 const LAST_TRY: Duration = Duration::from_millis(100);
 
 impl ConsulGroup {
@@ -48,7 +48,9 @@ impl ConsulGroup {
             checks.push(match found {
                 Ok(Some(check)) => {
                     is_visible = true;
-                    // A check that has not run since the agent started is critical, too.
+                    // Keep a critical check's output for the error message. The output may be
+                    // empty: Consul also reports a check as critical if it has not run since the
+                    // agent started.
                     if check.state == CheckState::Critical {
                         output = check.output;
                     }
@@ -99,8 +101,10 @@ impl ConsulGroup {
                 // The node may come back under another name.
                 self.forget_session_node();
             }
-            // Consul considers the session's node failed. Unless that node's own agent still
-            // responds, this refusal came from another node's agent, so switch nodes.
+            // Consul refused the session because its node's `serfHealth` is critical. If that
+            // node's own agent no longer responds, the request went through another node's agent.
+            // In that case forget the failed node, so that the next session is created on a
+            // reachable one.
             Err(failure) if failure.has(&Cause::CriticalCheck(SERF_HEALTH.to_owned())) => {
                 let reached = match liveness {
                     Some(liveness) => liveness.node(deadline.left()).await,
@@ -108,8 +112,9 @@ impl ConsulGroup {
                 };
                 if reached.is_none() || reached != home {
                     self.forget_session_node();
-                    // `CheckMissing` makes the election register the liveness check again, on the
-                    // node of the next session.
+                    // The next session will be on another Consul node, which lacks this daemon's
+                    // liveness check. Report the check as missing, so that the election registers
+                    // it there.
                     failure.kind = FailureKind::CheckMissing;
                 }
             }
@@ -121,9 +126,11 @@ impl ConsulGroup {
         created
     }
 
-    /// Refines the failure kind of a refused session, using what is known about the `check-id`
-    /// health check. `is_visible` is whether the token can read the check, and `output` is its
-    /// output if it is critical.
+    /// Makes the error of a refused session more specific, by telling a failing `check-id` health
+    /// check from one that has not run yet or was removed.
+    ///
+    /// `is_visible` is whether the token can read the check. `output` is the check's output if it
+    /// is critical.
     async fn refine(
         &self,
         failure: &mut Failure,
@@ -171,9 +178,12 @@ impl ConsulGroup {
         is_unlisted && !self.may_agent_be_restarting() && !self.awaits_agent_sync()
     }
 
-    /// Returns whether the servers have lost this host's node while its agent was running, as in a
-    /// restore. They then lack the node's checks until the agent's periodic sync, which may take
-    /// minutes. An agent that has restarted syncs at once.
+    /// Returns whether the Consul servers may be missing this node's checks only because the agent
+    /// has not synced them yet.
+    ///
+    /// That happens when the servers lose the node while its agent keeps running, as in a snapshot
+    /// restore. The agent's next periodic sync may then be minutes away. An agent that has
+    /// restarted syncs at once.
     fn awaits_agent_sync(&self) -> bool {
         let interrupted_at = self.client.interrupted_at();
         let lost_at = *lock(&self.node_lost_at);

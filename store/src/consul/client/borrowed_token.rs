@@ -1,9 +1,12 @@
-//! Driver: decides whether to send the Consul token from vip-manager's config file, or no token.
+//! Driver: decides whether to use the Consul token found in vip-manager's config file, or to send
+//! no token.
 //!
-//! That file's `consul-token` often may only read the trigger key. The Go implementation of
-//! vip-elector ignores it, and so uses the agent's default token. The choice is made before the
-//! first request, because Consul silently hides sessions, checks and entries from a token that
-//! lacks permissions. The choice is made again after a denied request.
+//! vip-manager only reads the trigger key, so its `consul-token` is often too weak for an election.
+//! Without a token, the agent's default token applies, which is what the Go implementation of
+//! vip-elector relies on.
+//!
+//! The choice is made before the first request, because Consul silently hides sessions, checks and
+//! entries from a token that lacks permissions. The choice is made again after a denied request.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,8 +26,9 @@ use crate::consul::transport::Transport;
 pub(in crate::consul) type MayElect =
     for<'a> fn(Transport, &'a [String]) -> BoxFuture<'a, Option<bool>>;
 
-/// How many keys are tested for write permission in one transaction. The two remaining operations
-/// make the transaction fail, so that it changes nothing.
+/// How many keys one transaction can test for write permission. Two of Consul's permitted
+/// operations per transaction are reserved for contradictory checks, which guarantee that the test
+/// rolls back and changes nothing.
 pub(in crate::consul) const KEYS: usize = OPERATIONS - 2;
 
 /// The warning and the advice that the log and `doctor` print when vip-manager's token is not used.
@@ -42,7 +46,9 @@ pub(super) struct Trials {
 }
 
 impl Client {
-    /// Returns whether vip-manager's token is left out, because only requests without it work.
+    /// Returns whether requests are sent without the token from vip-manager's config file. That is
+    /// the case if the token lacks the election's permissions, while the agent's default token has
+    /// them.
     pub fn goes_without_token(&self) -> bool {
         let transport = self.transport();
         transport.borrowed().is_some() && transport.token().is_none()
@@ -74,8 +80,9 @@ impl Client {
         timeout(max_wait, choice).map(drop).boxed()
     }
 
-    /// Switches between vip-manager's token and no token if Consul denies the current option, and
-    /// grants the other one all required permissions.
+    /// Tests whether Consul grants the election's permissions with the current choice, which is
+    /// either vip-manager's token or no token. If it does not, tests the other choice, and switches
+    /// to it if that one has all the permissions.
     async fn try_both(&self, refused: Option<String>) {
         let transport = self.transport();
         let (Some(borrowed), Some(may_elect)) = (transport.borrowed(), self.shared.may_elect)

@@ -26,11 +26,12 @@ pub struct Transaction<'a> {
 }
 
 impl<'a> Transaction<'a> {
-    /// Builds the transaction for `change`. `now` becomes the registration time in a candidate
-    /// entry.
+    /// Builds the transaction for `change`. If the change registers this host as a candidate, `now`
+    /// is recorded as the registration time.
     ///
     /// # Errors
-    /// For `RegisterMember`, if the host has no heartbeat address.
+    /// If the change is `RegisterMember`, which publishes the host's heartbeat address, and the
+    /// host has none.
     pub fn new(writer: Writer<'a>, change: &'a Change, now: SystemTime) -> Result<Self, Failure> {
         let texts = Texts::new(&writer, change, now)?;
         Ok(Self {
@@ -82,8 +83,9 @@ impl<'a> Transaction<'a> {
             flags: LOCK_FLAG,
         };
         let list = self.texts.voters_key.as_str();
-        // Maps a `VotersChange` to the lock's new flags and the operation on the voter list, if
-        // any.
+        // Returns two things for a change that also affects the `voters` key: the lock's new Consul
+        // flags, which may refer to that key, and the operation that checks or deletes the key, if
+        // one is needed.
         let voter_operations = |voters: &VotersChange| match voters {
             VotersChange::Ignored => (LOCK_FLAG, None),
             VotersChange::Missing => (LOCK_FLAG, Some(Op::CheckNotExists(list))),
@@ -227,8 +229,9 @@ impl<'a> Transaction<'a> {
                 bumps_index,
                 registered,
             } => {
-                // Writing the same value over a free lock would not be a change, and the lock would
-                // keep its index. So the key is deleted and written again.
+                // Returns the operations that raise a free lock's index without changing its
+                // content, so that a delayed acquire with the old index fails. Consul keeps the
+                // index if the same value is written again, so the key is deleted and recreated.
                 let again = |index: &u64, list: Option<ListNumber>, value| {
                     let same = Write {
                         flags: list.map_or(LOCK_FLAG, guard_flags),
@@ -242,9 +245,9 @@ impl<'a> Transaction<'a> {
                         Op::CheckSession(key, session),
                         Op::Unlock(trigger(VACANT.as_bytes()), session),
                     ],
-                    // If another session holds the lock, the index has already changed, so any
-                    // acquire of ours still in flight will fail. If the key is not a lock, no host
-                    // tries to acquire it.
+                    // No write is needed to stop a delayed acquire from this host. If another
+                    // session holds the lock, the index has already changed, so the acquire will
+                    // fail. If the key is not a lock, no host tries to acquire it.
                     LockState::Held { index, .. } | LockState::NotALock { index, .. } => {
                         vec![Op::CheckIndex(key, *index)]
                     }
@@ -299,9 +302,9 @@ impl<'a> Transaction<'a> {
                 shows(&keys, &self.texts.entry_key, session)?;
             }
             (_, Ok(_)) => {}
-            // In a handover, `SessionGone` can only refer to the successor's session. For the
-            // unlock, Consul compares our session with the holder, but does not check that it is
-            // alive.
+            // In a handover, "invalid session" always refers to the successor's session, because
+            // Consul's unlock does not check that our own session is alive. Report it as `Changed`,
+            // so that the election does not conclude that our session has ended.
             (Change::HandOver { .. }, Err(failure)) if failure.kind == FailureKind::SessionGone => {
                 return Err(Failure {
                     kind: FailureKind::Changed,

@@ -25,8 +25,9 @@ const AT_ONCE: usize = 8;
 
 /// The extra response size allowed for a transaction that reads groups, in bytes.
 ///
-/// It does not depend on the number of groups read, and exceeds what a transaction adds to each
-/// key. A command that could read a group before changing it can therefore also read the result.
+/// The limit is the same however few groups are read, and leaves room for the transaction's per-key
+/// overhead. So if a command could read a group before changing it, the read that checks the result
+/// also fits.
 const EXTRA_CAPACITY: usize = GROUPS * 64 * 1024;
 
 /// The result for one key of a multi-key read.
@@ -62,8 +63,8 @@ impl KeyLookup {
     pub(in crate::consul) fn into_read(self) -> Option<KeyRead> {
         let (index, entry) = match self {
             Self::Key(entry) => (entry.modify_index, Some(entry)),
-            // A transaction does not return the index of a missing key. With index 1, the next
-            // watch returns once without a change, which does no harm.
+            // A transaction returns no index for a missing key, so use 1, the lowest index. The
+            // next blocking query then returns immediately with the real index, which does no harm.
             Self::Missing => (1, None),
             Self::Hidden => return None,
         };

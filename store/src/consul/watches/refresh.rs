@@ -21,14 +21,15 @@ use crate::consul::client::Client;
 use crate::consul::kv::Consistency;
 use crate::prefix_cache::Source;
 
-/// The base timeout of a listing; `FOR_EACH_GROUP` is added for each group. A request to a vanished
-/// raft leader hangs until the timeout, so small prefixes must not get the timeout needed for
-/// thousands of groups.
+/// The timeout of a prefix listing is this base, plus `FOR_EACH_GROUP` for each group. One fixed
+/// timeout would have to suit thousands of groups. A request to a vanished raft leader would then
+/// hang that long even for a small prefix.
 const LISTING_TIMEOUT: Duration = Duration::from_secs(2);
 const FOR_EACH_GROUP: Duration = Duration::from_millis(3);
 
-/// How long a group keeps its queue position for retries. A later request is not a retry, and needs
-/// a listing that starts after it.
+/// How long a group's repeated request for a listing counts as a retry, which a listing already in
+/// flight can satisfy. After this time it counts as a new request, and needs a listing that starts
+/// after it.
 const POSITION_LIFETIME: Duration = Duration::from_secs(30);
 
 /// The queue of groups that wait for a fresh listing, and the progress of the listings.
@@ -40,8 +41,8 @@ pub(super) struct Refresh {
 
 #[derive(Default)]
 struct Queue {
-    /// The highest queue position assigned so far. Each position needs a listing that starts after
-    /// it was assigned.
+    /// The last number given to a request for a fresh listing; requests are numbered in order. A
+    /// listing satisfies all requests that were numbered before it started.
     last_position: u64,
     /// The queue position of each waiting group, and when it was assigned, by trigger key.
     places: BTreeMap<String, (u64, Instant)>,

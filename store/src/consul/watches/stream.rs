@@ -26,17 +26,18 @@ const PAUSE_AFTER_CHANGE: Duration = Duration::from_millis(10);
 /// host on every change.
 const PER_KIB: Duration = Duration::from_micros(250);
 
-/// Every host lists the prefix, so the pause also grows with the number of hosts, from `FEW_HOSTS`
-/// up to `MANY_HOSTS`. With a longer pause, hosts would learn too late that a lock is free.
+/// The pause between listings grows with the number of hosts, because each host fetches the same
+/// listing from Consul. The number is clamped to the range from `FEW_HOSTS` to `MANY_HOSTS`.
+/// Without the upper limit, hosts would learn too late that a lock is free.
 const FEW_HOSTS: u32 = 5;
 const MANY_HOSTS: u32 = 20;
 
-/// A prefix whose pause between listings exceeds this is considered large, and is watched by key
-/// names before it is listed.
+/// If the pause between listings exceeds this, the prefix counts as large. The watch then waits for
+/// changes with a cheap query for key names only, and fetches the values only after a change.
 const PAUSE_IF_LONG: Duration = Duration::from_millis(250);
 
-/// The maximum factor by which the pause grows if Consul is slow to list a large prefix. A leader
-/// must still see a switchover request before the command times out.
+/// The maximum factor by which the pause between listings grows while Consul is slow. It is limited
+/// so that a leader still sees an operator's switchover request before that command times out.
 const IF_SLOW: u32 = 2;
 
 /// The pause after a failure.
@@ -51,7 +52,8 @@ pub(super) struct Stream {
     pub(super) polls: Arc<Semaphore>,
 }
 
-/// The permit for one read: `room` allows a blocking query, whereas `poll_permit` allows only a poll.
+/// The semaphore permit for one read. With `capacity_permit`, the read may be a blocking query.
+/// With only `poll_permit`, it must return immediately.
 struct ReadPermit {
     capacity_permit: Option<OwnedSemaphorePermit>,
     poll_permit: Option<OwnedSemaphorePermit>,
@@ -95,7 +97,8 @@ impl Stream {
         let read_permit = self.read_permit().await;
         // Wait from the cache's index if that is higher, as after a listing from the raft leader.
         let waits_on = read_permit.waits_on((*index).max(lock(&self.prefix_watch.keys).index()));
-        // Only a listing that does not wait for a change shows how slow Consul is.
+        // Tracks whether the listing below will return without blocking. Only then does its
+        // duration measure Consul's latency, and not the wait for a change.
         let mut is_answered_at_once = false;
         if waits_on > 0 && *lock(&self.prefix_watch.pause) > PAUSE_IF_LONG {
             // A blocking query that times out still returns the full listing. So wait on the key
@@ -145,9 +148,10 @@ impl Stream {
         })
     }
 
-    /// Waits until the raft leader reports a change under the prefix. If the stale query does not
-    /// deliver that change soon, fetches the listing from the raft leader. Returns the pause before
-    /// the next query.
+    /// Guards against a lagging Consul server, since the cache is normally filled by stale reads.
+    /// Waits until the raft leader reports a change under the prefix. If the cache does not show
+    /// that change soon, fetches the listing from the raft leader. Returns the pause before the
+    /// next query.
     async fn compare(&self, index: &mut u64, begun: Instant) -> Result<Duration, Failure> {
         let read_permit = self.read_permit().await;
         let (name, capacity) = (&self.prefix_watch.name, self.prefix_watch.capacity());
