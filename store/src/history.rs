@@ -2,8 +2,8 @@
 //! election does not depend on the history.
 //!
 //! The new leader appends the move, with the cause that it observed. The old leader adds why it
-//! stopped leading; the two writes may come in either order. If a third host has deposed the old
-//! leader, only that host knows the cause, and adds it.
+//! stopped leading; the two writes may come in either order. If a third host has ended the session
+//! of an unresponsive leader, only that host knows the cause, and adds it.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -45,7 +45,8 @@ impl Move {
         self.cause.as_deref().unwrap_or(NO_REASON)
     }
 
-    /// Returns whether the previous leader has failed, and so has not logged the move itself.
+    /// Returns whether this change of leader was a failover: the previous leader became
+    /// unresponsive or lost the lock without a handover, and so has not logged the change itself.
     pub fn is_failover(&self) -> bool {
         self.from.as_deref().is_some_and(|from| {
             self.why().contains(&unreachable_cause(from))
@@ -82,13 +83,16 @@ pub enum Event {
 #[derive(Default)]
 pub(crate) struct Requesters {
     pub(crate) drain: Option<String>,
-    /// The index and the author of the last switchover request that recorded an author. Version 0.8
-    /// and manually written requests record none, so this may describe an older request.
+    /// The store index of the last switchover request that recorded who made it, and that user's
+    /// name.
+    ///
+    /// Requests written by version 0.8 or manually record no user. So the name applies to a given
+    /// request only if the indexes match.
     pub(crate) switchover: Option<(u64, String)>,
 }
 
-/// What a new leader observed about how the previous leadership ended. Later variants are more
-/// informative, and take precedence.
+/// How the previous leader's time ended, as observed by the new leader. If several variants apply,
+/// the one declared last is recorded, because it is the most informative.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum PreviousEnd {
     #[default]
@@ -134,8 +138,9 @@ struct Wire {
     ended: Option<(String, Option<String>)>,
 }
 
-/// Returns the key of a group's history. The name must not sort between `holder` and `lock`, or
-/// etcd would return the history with every read of the lock.
+/// Returns the key of a group's history. On etcd, a lock is read as the key range from
+/// `<trigger key>/holder` to `<trigger key>/lock`. This key must sort outside that range, or every
+/// read of the lock would also return the history.
 pub fn key(trigger_key: &str) -> String {
     format!("{trigger_key}/history")
 }
@@ -166,8 +171,9 @@ impl History {
         })
     }
 
-    /// Serializes the newest moves that fit into this group's share of `SHARED_BYTES`, given the
-    /// number of `groups` in the process. The latest move is always included.
+    /// Serializes the history, dropping the oldest moves that do not fit. All histories of a
+    /// process share one size budget, which is divided by the number of `groups`. The latest move
+    /// is always included.
     pub(crate) fn to_bytes(&self, groups: usize) -> Vec<u8> {
         let capacity = MAX_BYTES.min(SHARED_BYTES / groups.max(1));
         let mut wire = Wire {
@@ -256,8 +262,9 @@ impl History {
         }
     }
 
-    /// Returns the index at which to insert a move that `host` records late: that of the first move
-    /// by another host after `at`. `None` if there is no such move.
+    /// Finds where to insert a move that is recorded late: `host` became the leader at time `at`,
+    /// but other hosts may have recorded later moves since. Returns the position of the first such
+    /// move; `None` if there is none.
     fn successor(&self, host: &str, at: &str) -> Option<usize> {
         let moves = self.moves.iter().enumerate().rev();
         let later = moves.take_while(|(_, moved)| moved.to != host && *moved.at > *at);
@@ -276,8 +283,9 @@ impl History {
         if previous_end == PreviousEnd::Adopted && last.is_none_or(|moved| moved.to == host) {
             return;
         }
-        // The Go implementation records no moves, and a partitioned host has missed some. So take
-        // the previous leader from the history or from this host's observation, whichever is newer.
+        // Determine the previous leader from the history's last move or from the leader that this
+        // host last saw, whichever is newer. Either can be outdated: the Go implementation records
+        // no moves, and a partitioned host misses changes of leader.
         let seen = after.filter(|(_, since)| last.is_none_or(|moved| moved.at <= rfc3339(*since)));
         let from = seen
             .map(|(name, _)| name)
@@ -301,8 +309,9 @@ impl History {
         );
     }
 
-    /// Records that `leader` stopped responding at `since`. That host may be the leader again by
-    /// now, so the move to annotate is found by its time.
+    /// Records that `leader` was replaced because it stopped responding at `since`. The cause is
+    /// added to the first move away from that host after `since`. That need not be the latest move,
+    /// since the host may lead again by now.
     fn depose(&mut self, leader: &str, since: &str) {
         let mut later = self.moves.iter_mut().filter(|moved| *moved.at > *since);
         match later.find(|moved| moved.from.as_deref() == Some(leader)) {
@@ -311,8 +320,11 @@ impl History {
         }
     }
 
-    /// Records that `host` handed over on request. A cause that is still pending for it belongs to a
-    /// silence that it survived as leader, and so to no move.
+    /// Records that `host` handed over because of a drain or a switchover.
+    ///
+    /// First discards any cause that is already waiting for this host's next move. Such a cause
+    /// stems from an earlier period in which the host was unresponsive but remained the leader, so
+    /// it does not explain this handover.
     fn end_as_planned(&mut self, host: &str, why: &str) {
         self.ended.take_if(|(leader, _)| leader == host);
         self.end(host, why);

@@ -36,12 +36,13 @@ struct Inner<B: Backend> {
 struct State<G> {
     sharing: Sharing,
     groups: BTreeMap<LocalGroupId, Arc<G>>,
-    /// The first group of each session class (a set of groups that can share a session). The
-    /// class's sessions are created with that group's settings.
+    /// One representative for each set of groups that can share a session: the first group that was
+    /// added to the set. The set's sessions are created with that group's settings.
     classes: Vec<Arc<G>>,
     waiting: BTreeMap<Ticket, oneshot::Sender<Outcome>>,
     next_id: u64,
-    /// Groups that have been removed, but may still have to detach from a shared session.
+    /// Groups that have been removed, but whose state is kept because they may still have to free
+    /// their keys from a session that other groups go on using.
     departed: Vec<LocalGroupId>,
     /// Whether a task has been spawned that will send the requests that are due.
     sending: bool,
@@ -235,7 +236,8 @@ impl<B: Backend> Store for GroupClient<B> {
 
     fn call(&self, call: Call, timeout: Duration) -> impl Future<Output = Outcome> + Send {
         if call.is_watch() {
-            // Each group has three watches open at any time, so this future is kept small.
+            // Do not box this future, but keep it small: each group has three watches pending at
+            // all times, and a process may have thousands of groups.
             Either::Left(self.hub.0.backend.watch(&self.group, call, timeout))
         } else {
             Either::Right(self.submit(call, timeout).boxed())

@@ -55,8 +55,8 @@ pub trait Store: Send + Sync + 'static {
     /// The name of the store in messages.
     const NAME: &'static str;
 
-    /// Returns the name of the store in messages. Unlike `NAME`, this is also specific if the store
-    /// is chosen at run time.
+    /// Returns the name of the store in messages. A client that chooses its store at run time
+    /// overrides this to return `consul` or `etcd`, whereas its `NAME` is only "the store".
     fn name(&self) -> &'static str {
         Self::NAME
     }
@@ -138,15 +138,18 @@ pub trait Group: Send + Sync + 'static {
     /// session can serve both.
     fn can_share_session(&self, other: &Self) -> bool;
 
-    /// Called when this group becomes the first of a new session class (a set of groups that can
-    /// share a session). `earlier` is the number of existing classes whose first group has the same
-    /// trigger key.
+    /// Called when this group cannot share a session with any existing group, and so starts a new
+    /// set of session-sharing groups.
+    ///
+    /// `earlier` counts the existing sets that were started by a group with the same trigger key. A
+    /// backend can use it to keep the names of their liveness checks distinct.
     fn begins_class(&mut self, earlier: usize);
 
-    /// Called on the first group of a session class when `other` starts to share its sessions.
+    /// Called when `other` joins a set of groups that share a session. `self` is the first group of
+    /// that set, whose liveness check serves them all.
     fn add_to_class(&self, other: &Self);
 
-    /// Called on the first group of a session class when `other` stops sharing its sessions.
-    /// `other` may be this group itself.
+    /// Called when `other` leaves a set of groups that share a session. `self` is the first group
+    /// of that set, and may be the same group as `other`.
     fn remove_from_class(&self, other: &Self);
 }

@@ -60,8 +60,9 @@ impl Owner {
         }
     }
 
-    /// Returns the `NotALock` state for a key that belongs to this owner, with the index of `seen`.
-    /// `delete` is the shell command that deletes the key.
+    /// Returns the lock state to report for a key that belongs to another program. It is
+    /// `NotALock`, so that nothing writes to the key, and keeps the index of `seen`, the state that
+    /// was actually read. `delete` is the shell command that deletes the key.
     pub(crate) fn lock_state(&self, key: &str, seen: &LockState, delete: String) -> LockState {
         LockState::NotALock {
             index: seen.index().unwrap_or_default(),
@@ -78,7 +79,8 @@ pub fn patroni_siblings(key: &str) -> Option<[String; 2]> {
     Some(["initialize", "config"].map(|name| format!("{prefix}/{name}")))
 }
 
-/// Returns the session that holds a key without the lock flag.
+/// Returns the holder's session if the key is held but is not marked as a vip-elector lock (on
+/// Consul, by the lock flag). Such a session may belong to another program.
 pub(crate) fn unmarked_holder(state: &LockState) -> Option<&SessionId> {
     let is_unmarked = matches!(
         state,

@@ -46,12 +46,13 @@ pub struct Pool {
     recovery: Arc<Notify>,
 }
 
-/// One generation of a pool's connections: an HTTP client, and a record of whether its requests
-/// succeed.
+/// An HTTP client with its open connections, and a record of whether its requests succeed. The pool
+/// replaces this value as a whole when requests keep failing.
 #[derive(Clone)]
 pub struct Connections {
     pub client: Client,
-    /// Whether the pool has replaced its connections just now, for the request that got this value.
+    /// Whether the pool discarded its failing connections and created these in the very call that
+    /// returned this value. It is false for later requests.
     pub(crate) are_replaced: bool,
     record: Arc<Mutex<Record>>,
 }
@@ -111,8 +112,9 @@ impl Pool {
 }
 
 impl Connections {
-    /// Starts tracking a request. Use this only for requests that a healthy server answers
-    /// immediately, and that an unhealthy server cannot answer.
+    /// Starts tracking a request, whose outcome helps decide whether these connections must be
+    /// replaced. Use this only for requests that a healthy server answers immediately, and that an
+    /// unhealthy server cannot answer.
     pub fn waiting(&self) -> Waiting {
         Waiting(Some((Instant::now(), Arc::clone(&self.record))))
     }

@@ -1,5 +1,5 @@
-//! Pure: caches the keys of all groups under one key prefix (a "folder"). The cache is updated from
-//! recursive listings of the prefix, and reports which groups have changed.
+//! Pure: caches the keys of all groups under one key prefix. The cache is updated from recursive
+//! listings of the prefix, and reports which groups have changed.
 
 use std::collections::BTreeMap;
 use std::ops::Bound::{Excluded, Unbounded};
@@ -82,8 +82,8 @@ struct Known<C> {
 pub(crate) struct Update<'a, L> {
     index: u64,
     source: Source,
-    /// The listed keys, sorted by group. Each item has the last segment of the group's trigger key,
-    /// whether the key is below the trigger key, and the key itself.
+    /// The listed keys, sorted by group. For the prefix `vip/`, the key `vip/web/drain/a` becomes
+    /// `("web", true, key)`. The flag is false for the trigger key `vip/web` itself.
     entries: Vec<(&'a str, bool, &'a L)>,
     /// The last group that was updated.
     last: Option<String>,
@@ -92,7 +92,7 @@ pub(crate) struct Update<'a, L> {
 }
 
 impl<'a, L: ListedKey> Update<'a, L> {
-    /// Prepares an update from a listing of the key prefix `folder`.
+    /// Prepares an update from a listing of all keys under `key_prefix`.
     pub(crate) fn new(key_prefix: &str, index: u64, entries: &'a [L], source: Source) -> Self {
         let of_group = |listed: &'a L| {
             let rest = listed.name().strip_prefix(key_prefix)?;
@@ -190,9 +190,10 @@ impl<C: Clone + PartialEq> PrefixCache<C> {
         self.falls
     }
 
-    /// Applies a listing to the next `STEP` groups, and returns whether the update is complete. No
-    /// other update may begin until then. A listing whose index is lower than the cached one is
-    /// ignored, unless it comes from the raft leader.
+    /// Applies a listing to the next batch of groups, and returns whether all groups are done. The
+    /// caller must repeat the call until then, and must not start another update in between.
+    ///
+    /// A listing that is older than the cache is ignored, unless it comes from the raft leader.
     pub(crate) fn step<L: ListedKey<Content = C>>(&mut self, update: &mut Update<'_, L>) -> bool {
         let index = update.index;
         let fell = index < self.index;

@@ -6,8 +6,11 @@ use std::time::Duration;
 /// may print different output on every run.
 const REWORDED_AFTER: Duration = Duration::from_secs(10);
 
-/// Returns whether the `present` reason must be written over the one that was `written` `age` ago.
-/// A new reason is due immediately, and a reworded one after `REWORDED_AFTER`.
+/// Returns whether a host must republish its reason for being unable to lead. `written` is the
+/// reason in the store, `age` the time since it was written, and `present` the current reason.
+///
+/// A different reason is published immediately. If only the wording has changed, the write waits
+/// until `age` reaches `REWORDED_AFTER`.
 pub(crate) fn is_due(
     written: Option<&NotLeadingReason>,
     age: Duration,
@@ -22,7 +25,8 @@ pub(crate) fn is_due(
 pub struct NotLeadingReason {
     /// The reason as a single line; if it is too long for the store, it is cut off when it is written.
     pub why: String,
-    /// Codes for the states in `why` that other hosts act on. Version 0.8 writes none.
+    /// Machine-readable codes for the reason, such as `keepalived`, so that other hosts need not
+    /// parse its text. Version 0.8 writes none.
     pub codes: Vec<String>,
     /// When the reason first applied, in RFC 3339 format. A change of wording does not reset it.
     pub since: String,

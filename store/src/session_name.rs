@@ -23,8 +23,9 @@ pub fn value_of<'a>(key: &str, name: &'a str) -> Option<&'a str> {
     is_trigger_value(value).then_some(value)
 }
 
-/// Extracts the `<process>` number from a session name. Only this part identifies the process,
-/// because any of its groups may have named a shared session.
+/// Extracts the random process ID from a session name. Use it, and not the whole name, to tell
+/// whether a session belongs to a daemon process: a shared session may be named after any of that
+/// process's groups.
 pub(crate) fn process_of(name: &str) -> &str {
     let last = name.rsplit_once(' ').map_or(name, |(_, last)| last);
     last.split_once('-').map_or(last, |(process, _)| process)

@@ -136,8 +136,9 @@ impl Certificates {
 
 impl Files {
     fn new(server: Server, read: Tls) -> Result<Self, String> {
-        // Always trust the system's CAs for Patroni: its client may be given the store's CA, which
-        // need not have signed Patroni's certificates.
+        // Trust the system's CAs if none are configured. For Patroni, trust them in any case,
+        // because the configured CA may be the store's, which need not have signed Patroni's
+        // certificates.
         let with_system = read.roots.is_empty() || server == Server::Patroni;
         let trust = read.verify.then(|| Trust::new(&read.roots, with_system));
         let identity = read.identity.as_ref().map(identity::load).transpose();
@@ -232,8 +233,9 @@ pub(crate) fn with_server_name(url: &Url, tls: &Tls) -> Result<Url, String> {
     Ok(base)
 }
 
-/// Makes the client connect to the endpoint's `ip`, although `with_server_name` has replaced the
-/// host in the URL `base`.
+/// Makes the client connect to the endpoint's original IP address `ip`. This is needed when the
+/// host in the URL `base` has been replaced by the configured TLS server name, which must not be
+/// resolved through DNS.
 pub(crate) fn connecting_to(
     ip: Option<IpAddr>,
     base: &Url,

@@ -28,15 +28,18 @@ pub struct Writer<'a> {
     pub lock_delay: Duration,
     /// Where the host listens for heartbeats; `None` if it does not listen.
     pub contact: Option<Contact>,
-    /// The host's machine ID, if the host is a voter (a peer that extends the leader's lease).
+    /// The host's machine ID; set only if the host takes part in vouching, by which peers keep a
+    /// leader in place while the store is unreachable.
     pub machine: Option<MachineId>,
     /// Whether the host is a witness, which only extends the leader's lease and never leads.
     pub witness: bool,
     /// The checksum of the VIPs that the host would hold as leader.
     pub addresses: Option<AddressesId>,
-    /// The VIPs to publish in the host's candidate entry and voter lists.
+    /// The host's VIPs, which it publishes when it registers as a candidate and, as leader, in the
+    /// `voters` key.
     pub vips: &'a [IpAddr],
-    /// When the host became the leader. Set only for a change that writes a voter list.
+    /// When the host became the leader. Set only for a change that writes the `voters` key, which
+    /// records this time.
     pub leads_since: Option<SystemTime>,
 }
 
@@ -85,14 +88,15 @@ impl<'a> Writer<'a> {
 
 /// The keys and the content of one change.
 pub(crate) struct Texts {
-    /// What the change does, as it follows "cannot" in messages.
+    /// A description of the change for error messages, which show it as "cannot {activity}".
     pub(crate) activity: String,
     /// The key of this host's entry as a candidate or a witness.
     pub(crate) entry_key: String,
     pub(crate) request_key: String,
     pub(crate) voters_key: String,
-    /// The key of the additional entry that the change affects: the successor's in a handover, the
-    /// old leader's in a takeover, or a `members/` entry. Empty for other changes.
+    /// A further key that the change checks, writes or deletes; empty if there is none. In a
+    /// handover it is the successor's key below `candidates/`, and in a takeover the old leader's.
+    /// When a member is registered or removed, it is that host's key below `members/`.
     pub(crate) other_key: String,
     /// The content to write: an entry, a voter list or the trigger key's value. Empty if the change
     /// needs none.
@@ -100,8 +104,11 @@ pub(crate) struct Texts {
 }
 
 impl Texts {
-    /// Computes the keys and the content for `change`. `now` becomes the registration time in a
-    /// candidate entry. Fails for `RegisterMember` if the host has no heartbeat address.
+    /// Computes the key names and the content for `change`. If the change registers this host as a
+    /// candidate, `now` is recorded as the registration time.
+    ///
+    /// Fails if the change is `RegisterMember`, which publishes the host's heartbeat address, and
+    /// the host has none.
     pub(crate) fn new(
         writer: &Writer<'_>,
         change: &Change,

@@ -19,18 +19,18 @@ pub use crate::writer::Writer;
 /// The change of one group. It may share a request with the changes of other groups.
 pub struct Transaction<'a> {
     change: &'a Change,
-    /// What the change does, as it follows "cannot" in messages.
+    /// A description of the change for error messages, which show it as "cannot {activity}".
     pub(super) activity: String,
     pub txn: Txn,
 }
 
 impl<'a> Transaction<'a> {
-    /// Builds the transaction for `change`. `now` becomes the registration time in a candidate
-    /// entry.
+    /// Builds the transaction for `change`. If the change registers this host as a candidate, `now`
+    /// is recorded as the registration time.
     ///
     /// # Errors
-    /// If a session ID does not encode an etcd lease, or for `RegisterMember` if the host has no
-    /// heartbeat address.
+    /// If a session ID does not encode an etcd lease. Also if the change is `RegisterMember`, which
+    /// publishes the host's heartbeat address, and the host has none.
     pub fn new(writer: Writer<'_>, change: &'a Change, now: SystemTime) -> Result<Self, Failure> {
         let texts = Texts::new(&writer, change, now)?;
         let Some(txn) = txn(&writer, &texts, change) else {
@@ -75,8 +75,8 @@ fn txn(writer: &Writer<'_>, texts: &Texts, change: &Change) -> Option<Txn> {
     let content = || texts.content.clone();
     let vouches = writer.machine.is_some();
     let (mut compares, mut operations, mut or) = (Vec::new(), Vec::new(), Vec::new());
-    // Adds the condition or operation on the voter list, and returns the list number that the lock
-    // should refer to, if any.
+    // Adds to the transaction the check or deletion of the `voters` key that the change asks for.
+    // If that key is kept, returns the number of the list in it, which the lock must then record.
     let mut change_voters = |voters: &VotersChange| -> Option<ListNumber> {
         match *voters {
             VotersChange::Ignored => {}
@@ -93,14 +93,16 @@ fn txn(writer: &Writer<'_>, texts: &Texts, change: &Change) -> Option<Txn> {
         Change::MarkAbandoned { index, voters } => {
             let guard = change_voters(voters);
             if index.is_some() {
-                // Also succeed, and delete the trigger key, if it was overwritten without a lease,
-                // but not if another program holds it with a lease.
+                // Add a second set of conditions under which the transaction also succeeds: the
+                // `holder` and `lock` keys are unchanged, and the trigger key has no etcd lease.
+                // This lets it delete a trigger key that was overwritten manually, but not one that
+                // another program holds with a lease.
                 or.extend(compares.iter().cloned());
                 or.extend(lock.unchanged_below(*index));
                 or.push(holds(&lock.trigger, NO_LEASE));
             }
-            // The trigger key is also deleted if it still has the last leader's lease, which
-            // happens if only the `lock` key was deleted manually.
+            // Freeing the lock also deletes the trigger key. That key may still exist with the last
+            // leader's etcd lease, if someone has manually deleted only `<trigger key>/lock`.
             compares.extend(lock.unchanged(*index));
             operations.extend(lock.free(VACANT, guard));
         }
@@ -138,8 +140,9 @@ fn txn(writer: &Writer<'_>, texts: &Texts, change: &Change) -> Option<Txn> {
         } => {
             let lease = lease_of(session)?;
             compares.extend(lock.unchanged(Some(*index)));
-            // If all keys below the trigger key were deleted manually, only the trigger key's lease
-            // still identifies the lock's holder.
+            // Require that this session still holds the lock. Normally the etcd lease on
+            // `<trigger key>/lock` shows that. If the keys below the trigger key were deleted
+            // manually, check the lease on the trigger key instead.
             compares.push(match is_held_at(*index) {
                 true => lock.held_by(lease),
                 false => holds(&lock.trigger, lease),

@@ -26,8 +26,8 @@ pub(super) enum ErrorKind {
     Unreached,
     /// The request may have been carried out.
     Unanswered,
-    /// The login failed, so there is no auth token. This is not treated as a denied permission,
-    /// because the election must not give anything up while a password is being rotated.
+    /// The login failed, so there is no auth token. The election sees this as an outage and not as
+    /// a denied permission, so that it gives nothing up while a password is being rotated.
     NoLogin,
     /// etcd has exceeded its space quota. It also returns this error for some requests that it has
     /// applied.

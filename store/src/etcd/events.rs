@@ -26,9 +26,11 @@ use super::seen::Keys;
 use super::transport::Transport;
 use super::wire;
 
-/// The maximum duration of a watch, and the lifetime of a watch stream. Reopening the stream picks
-/// up newly granted permissions. It also keeps the auth token valid at that member, so that a
-/// takeover never has to wait for a login.
+/// The maximum duration of a watch, and the time after which a watch stream is reopened.
+///
+/// Reopening the stream picks up newly granted permissions. It also uses the auth token regularly,
+/// which keeps the token from expiring at that member, so that a takeover never has to wait for a
+/// login.
 pub(super) const WATCH_WAIT: Duration = Duration::from_secs(10);
 
 /// The minimum interval between attempts to open a watch stream on the same connection.
@@ -127,12 +129,14 @@ async fn stream(transport: &Transport, member: &Member, sets: &Sets) -> Result<I
     loop {
         let answer: wire::WatchAnswer = decode(&message)?;
         let revision = answer.header.map_or(0, |header| header.revision);
-        // etcd also sets `created` for a watch that it rejects.
+        // Count etcd's responses to the watch requests. etcd sets `created` even for a watch that
+        // it rejects, so the count reaches zero in either case.
         if answer.created {
             unanswered = unanswered.saturating_sub(1);
             if unanswered == 0 {
-                // Compare with `!=`, because the revision goes backwards if etcd was restored from
-                // a snapshot.
+                // All watches are now set up. Wake the readers if the revision differs from the
+                // last one seen, since changes may have been missed. It can also be lower, if etcd
+                // was restored from a snapshot.
                 announce(sets, revision, &|_, last| revision != last);
             }
         } else {

@@ -64,8 +64,9 @@ impl EtcdGroup {
                     .await?;
                 return Ok(Answer::Created(keep(lease)));
             }
-            // etcd leases have no names, so they can be found only by ID. A lease whose grant
-            // response was lost holds no keys, and expires by itself.
+            // Look up a session by its ID only, because etcd leases have no names. So a lease whose
+            // grant response was lost is never found. That is harmless: it holds no keys, and
+            // expires by itself.
             Call::FindSession { id, .. } => {
                 return Ok(Answer::Found(match id.as_ref().and_then(lease_of) {
                     Some(lease) => client.has_lease(lease, timeout).await?.then(|| keep(lease)),
@@ -119,8 +120,9 @@ impl Group for EtcdGroup {
         self.settings.can_share_session(&other.settings)
     }
 
-    /// Does nothing. On etcd, no session depends on the liveness key, so a later set of
-    /// session-sharing groups may overwrite the key of an earlier set.
+    /// Does nothing on etcd. On Consul, this hook gives the daemon's liveness check a unique name,
+    /// because older sessions may still be bound to the old one. No etcd session depends on the
+    /// daemon's status key, so that key can be reused.
     fn begins_class(&mut self, _: usize) {}
 
     fn add_to_class(&self, other: &Self) {

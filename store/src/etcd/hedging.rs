@@ -1,9 +1,10 @@
 //! Driver: computes the hedge delay, which is how long to wait for one etcd member before also
 //! sending a request to the next.
 //!
-//! A member that has died with the leader's host must not delay the takeover. But a member that
-//! still responds is only busy or slow, and hedging would add load at the worst time: each member
-//! that gets a lock confirmation writes it to the raft log on every disk.
+//! The delay must be short for a dead member, because a member that died together with the leader's
+//! host must not delay the takeover. It must be longer for a member that is only busy or slow,
+//! because hedging would add load at the worst time. The read that confirms a lock goes through the
+//! raft log, so each copy of it causes a disk write on every member.
 
 use std::time::Duration;
 
@@ -43,8 +44,9 @@ pub(super) fn is_busy(member: &Member) -> bool {
     lock(&member.answered_at).is_some_and(|at| at.elapsed() < MIN_HEDGE_DELAY)
 }
 
-/// Sleeps for the hedge delay `hedge_delay`, and then for as long as the member keeps answering
-/// other transactions.
+/// Waits until it is time to also send a request to the next etcd member. That is after
+/// `hedge_delay`, or later if `member` keeps answering other transactions and so is evidently
+/// alive.
 pub(super) async fn silence_of(member: Option<&Member>, hedge_delay: Duration) {
     sleep(hedge_delay).await;
     let silent_at = || Some((*lock(&member?.answered_at))? + MIN_HEDGE_DELAY);

@@ -22,10 +22,11 @@ pub(super) enum Read {
     /// An ordinary linearizable read, for which the raft leader first confirms its leadership with
     /// a quorum.
     Linearizable,
-    /// A read that goes through the raft log, used to confirm the lock. Before etcd 3.4.42, 3.5.28
-    /// and 3.6.9, a member that was paused may answer a linearizable read with stale data
-    /// (<https://github.com/etcd-io/etcd/issues/20418>), on which the leader's lease must not be
-    /// based.
+    /// A read that goes through the raft log, used to verify that the leader still holds the lock.
+    ///
+    /// An ordinary linearizable read is not safe enough for extending the leader's lease. Before
+    /// etcd 3.4.42, 3.5.28 and 3.6.9, a member that was paused may answer one with stale data
+    /// (<https://github.com/etcd-io/etcd/issues/20418>).
     Confirmation,
 }
 

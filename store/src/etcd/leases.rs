@@ -12,8 +12,11 @@ use super::wire;
 use crate::explanation::{failure, unavailable};
 
 impl Client {
-    /// Creates an etcd lease with a random ID. The ID of a session that has released the lock must
-    /// never be reused, and the IDs that etcd would choose depend on its clock.
+    /// Creates an etcd lease with a random ID.
+    ///
+    /// The lease ID serves as the session ID, and a session that has released the lock must never
+    /// lead again, so IDs must not repeat. IDs chosen by etcd could, because they depend on its
+    /// clock.
     pub(super) async fn grant_new(
         &self,
         ttl: Duration,

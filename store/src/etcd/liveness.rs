@@ -37,8 +37,12 @@ pub(super) struct Liveness {
     key: String,
     pub(super) ttl: Duration,
     session_ttl: Duration,
-    /// The etcd leases that each liveness refresh keeps alive, with when the election last renewed
-    /// each. A lease that the election stops renewing is dropped from this map, so that it expires.
+    /// The etcd leases of this daemon's sessions, each with the time at which the election last
+    /// renewed it.
+    ///
+    /// These leases have the short TTL of the liveness check, so every refresh of the check also
+    /// renews them. A lease that the election has stopped renewing is removed from the map, so that
+    /// it expires.
     sessions: Mutex<BTreeMap<LeaseId, Instant>>,
     pub(super) reason_sources: Mutex<Vec<ReasonSource>>,
     /// The etcd lease of the status key, and the record that was last written to the key.
@@ -82,8 +86,11 @@ impl Liveness {
         lock(&self.sessions).remove(&session);
     }
 
-    /// Renews the leases of the sessions and of the status key. If `leads` is given, also publishes
-    /// that role. Otherwise fails with `CheckMissing` if the status key has expired.
+    /// Refreshes the liveness check, by renewing the etcd leases of this daemon's sessions and of
+    /// its status key.
+    ///
+    /// If `leads` is `Some`, also writes that role to the status key, and recreates the key if it
+    /// has expired. If `leads` is `None`, an expired key makes the call fail with `CheckMissing`.
     pub(super) async fn pass(
         &self,
         client: &Client,
@@ -135,8 +142,11 @@ impl Liveness {
         self.write(client, lease, leads, deadline).await
     }
 
-    /// Writes the status key, if `leads` is given, the key was never written, or the host's reason
-    /// for not leading needs an update.
+    /// Writes this daemon's status key, which tells other hosts whether it leads, and why it
+    /// cannot.
+    ///
+    /// With `leads` set to `None`, the role stays as it is. The write is then skipped, unless the
+    /// key was never written or the reason needs an update.
     async fn write(
         &self,
         client: &Client,

@@ -8,12 +8,14 @@
 //!
 //! # Why this is correct
 //!
-//! etcd deletes the keys of an expired lease, and a missing key has no revision that an acquire
-//! could compare. So every change of the lock also writes `holder`, which persists. The lock's
-//! index combines the revision of `holder` with a `Kind`. Between two writes of `holder`, the kind
-//! can only change from held to free. An index therefore never recurs, and `LockNames::unchanged`
-//! holds only for the current one. The exception is a restore from a snapshot, after which etcd
-//! reuses revisions.
+//! A host acquires the lock by compare-and-swap on the lock's index, so an index must never recur.
+//! But etcd deletes the keys of an expired lease, and a missing key has no revision to compare. So
+//! every change of the lock also writes `holder`, which persists.
+//!
+//! The index combines the revision of `holder` with a `Kind`, such as held or free. Between two
+//! writes of `holder`, the kind can only change from held to free. An index therefore never recurs,
+//! and the conditions from `LockNames::unchanged` hold only for the current one. The exception is a
+//! restore from a snapshot, after which etcd reuses revisions.
 //!
 //! The trigger key exists for vip-manager to read, and to keep the Go implementation from taking
 //! the lock. Overwriting or deleting it changes neither the lock's holder nor the voter list number
@@ -38,8 +40,8 @@ const MAX_HOLDER: usize = 2048;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Kind {
     Held = 0,
-    /// The lock is held, but an outside write has deleted `holder`, or overwritten `holder` or
-    /// `lock`.
+    /// The lock is held, but its keys `holder` and `lock` were not written together. Someone other
+    /// than vip-elector has deleted `holder`, or overwritten one of the two.
     Tampered = 1,
     Free = 2,
     /// Only the trigger key exists, as when another program has written it.
@@ -119,8 +121,11 @@ pub(super) fn delete_command(key: &str) -> String {
     format!("etcdctl del {}", shell_word(key))
 }
 
-/// The JSON content of the `holder` key. An empty `value` without a `list` means that the last
-/// leader removed the VIP and released the lock.
+/// The JSON content of `<trigger key>/holder`, which outlives the leader's etcd lease. `value` is
+/// normally the last leader's name, and `list` the number of its list of voters.
+///
+/// If `value` is empty and there is no `list`, the last leader removed the VIP and released the
+/// lock.
 #[derive(Deserialize, Serialize)]
 struct Holder {
     value: String,
@@ -183,7 +188,9 @@ impl LockNames {
         compares
     }
 
-    /// Like `unchanged`, but checks only the `holder` and `lock` keys, and not the trigger key.
+    /// Returns the transaction conditions that check that `<trigger key>/holder` and
+    /// `<trigger key>/lock` are unchanged since the lock was read at `index`. The trigger key
+    /// itself is not checked.
     pub(super) fn unchanged_below(&self, index: Option<u64>) -> Vec<Compare> {
         let (holder, lock) = (self.holder.clone(), self.lock.clone());
         let revision = index.map_or(0, revision_of);
@@ -215,8 +222,11 @@ impl LockNames {
         ]
     }
 
-    /// Returns the operations that free the lock. It is then `Released` if `value` is empty and
-    /// there is no voter `list`, and otherwise `Abandoned`.
+    /// Returns the operations that free the lock, and store `value` and `list` in its `holder` key.
+    ///
+    /// With an empty `value` and no `list`, readers see a clean release: the last leader has
+    /// removed the VIP. Otherwise they see the lock as abandoned, and must wait before they take
+    /// it.
     pub(super) fn free(&self, value: &str, list: Option<ListNumber>) -> Vec<Op> {
         vec![
             Op::Delete(self.trigger.clone()),
@@ -295,8 +305,9 @@ impl<'a> LockKeys<'a> {
             };
         }
         let foreign = self.trigger.filter(|trigger| trigger.changed > written);
-        // Another program's writes to the trigger key leave no trace once that key is deleted. If
-        // they raised the index, it would then appear to go backwards.
+        // Base the index on the `holder` key if it exists, even if another program has written the
+        // trigger key since. That program's key may be deleted again, and an index based on its
+        // revision would then go backwards.
         let index = match foreign {
             Some(trigger) if record.is_none() => Kind::Foreign.at(trigger.changed),
             Some(_) | None => Kind::Free.at(written),
@@ -307,9 +318,10 @@ impl<'a> LockKeys<'a> {
                 found: Arc::new(not_a_lock(&trigger.key)),
             },
             (Some(trigger), record) => LockState::Held {
-                // No host may lead at the index of a free lock, whose lock-delay other hosts may
-                // have waited out. Two manual edits can leave the trigger key with a vip-elector
-                // lease, so report that lease as a foreign session.
+                // Report a holder that matches no host's session. The `lock` key is gone, so other
+                // hosts may have seen this index as a free lock and waited out its lock-delay. But
+                // the trigger key can still have a vip-elector lease, if someone deleted `lock` and
+                // then rewrote the trigger key. That lease's host must not conclude that it leads.
                 by: match record {
                     Some(_) => uuid(trigger.lease, FOREIGN_END),
                     None => session_of(trigger.lease),

@@ -57,8 +57,8 @@ pub enum BuildError {
 #[derive(Default)]
 pub(super) struct Slowest {
     pub(super) took: Duration,
-    /// When the current measurement period began. `None` if the period has expired, so that the
-    /// next sample replaces `took`.
+    /// When the period over which the highest latency is measured began. `None` if the period has
+    /// expired, in which case the next sample replaces the stored maximum.
     pub(super) since: Option<Instant>,
 }
 

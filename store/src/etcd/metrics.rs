@@ -53,8 +53,9 @@ impl Metrics {
     }
 }
 
-/// Returns the peer's ID from an `etcd_network_active_peers` line with a positive value. The value
-/// is a count, which is 2 on a member that has joined a running cluster, until it restarts.
+/// Parses a line of the metric `etcd_network_active_peers`, and returns the peer's ID if it is
+/// connected. Any positive value means connected: a member that has joined a running cluster
+/// reports 2 instead of 1 until it restarts.
 fn active_peer(line: &str) -> Option<u64> {
     let (labels, count) = line
         .strip_prefix("etcd_network_active_peers{")?

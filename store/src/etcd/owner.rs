@@ -48,8 +48,9 @@ impl OwnerChecks for Client {
         async move { Ok(self.has_patronis_siblings(key, timeout).await? == Some(true)) }.boxed()
     }
 
-    /// Always returns `None`. On etcd, only vip-elector's own locks can be held with `is_marked`
-    /// false.
+    /// Always returns `None`. This check is for a held key that lacks vip-elector's lock marker,
+    /// which on Consul may belong to another program. On etcd, only vip-elector's own lock is ever
+    /// reported in that state, after an outside edit of its keys.
     fn foreign_holder<'a>(
         &'a self,
         _: &'a str,

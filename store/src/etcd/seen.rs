@@ -85,7 +85,7 @@ impl Found {
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Seen {
     /// The number of keys in the set, and their highest modification revision. Together they detect
-    /// any change: a write raises the revision, and a deletion alone lowers the count.
+    /// any change: a write raises the revision, and a deletion without a write lowers the number.
     state: (usize, u64),
     /// The revision at which the set was first seen in this state; 0 if it was never read.
     since: u64,

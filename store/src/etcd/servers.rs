@@ -60,8 +60,9 @@ pub(super) async fn health(
     let responded = answers.iter().map(|(id, _)| id.is_some());
     let left_behind = left_behind(&Vec::from_iter(ips.zip(responded)), &addresses.concat());
     let mut is_sure = unresponsive <= endpoints.len() - up.len() - left_behind;
-    // Some member is not a configured endpoint. Infer its state from the peer connections in
-    // another member's metrics.
+    // More members have not responded than the failed endpoints can explain, so some member is not
+    // a configured endpoint. Infer whether it is up from the peer connections listed in another
+    // member's metrics.
     if !is_sure
         && !up.is_empty()
         && let Some(page) = pages.values().find(|page| page.has_leader)
@@ -92,8 +93,9 @@ pub(super) async fn health(
     let leaderless = names(&|id| pages.contains_key(&id) && !up.contains(&id));
     pages.retain(|id, _| up.contains(id));
     let raft_leader = names(&|id| pages.get(&id).is_some_and(|page| page.is_leader)).pop();
-    // Check only the followers. The raft leader's links are already tested by the commit through
-    // each follower.
+    // Returns whether a raft follower lacks a connection to another member that is up. The raft
+    // leader is skipped, because the test commit through each follower already exercises the
+    // leader's links.
     let has_lost_a_peer = |page: &Metrics| {
         let is_lost = |peer: &u64| *peer != page.id && !page.peers.contains(peer);
         !page.is_leader && pages.keys().any(is_lost)
@@ -116,8 +118,9 @@ pub(super) async fn health(
         disks_unchecked: unseen("commit latency", &|id| {
             was_timed(id, true) || was_timed(id, false)
         }),
-        // The metrics cannot prove that links work: since etcd 3.5, an unresponsive peer is shown
-        // as connected until TCP times out, which takes minutes.
+        // In a cluster of more than two members, report the links between them as unchecked. The
+        // metrics cannot prove that a link works: since etcd 3.5, an unresponsive peer is shown as
+        // connected until TCP times out, which takes minutes.
         links_unchecked: (members.len() > 2)
             .then(|| "no vip-elector daemon on those machines has tested the links".to_owned()),
         peer_ports: members.iter().filter_map(peer_port).collect(),
@@ -134,8 +137,9 @@ fn left_behind(endpoints: &[(Option<IpAddr>, bool)], members: &[IpAddr]) -> usiz
     let elsewhere = endpoints
         .iter()
         .filter(|(ip, _)| !ip.is_some_and(|ip| members.contains(&ip)));
-    // Be cautious: members may serve clients on other addresses than their peer addresses, and
-    // endpoints may be host names.
+    // An endpoint that matches no member's peer address is not always obsolete: it may be a host
+    // name, or a separate client address of a member. So count such endpoints only if all of them
+    // are IP addresses that failed to respond, while some other endpoint did respond.
     let is_confirmed = endpoints.iter().any(|(_, has_answered)| *has_answered)
         && elsewhere
             .clone()
@@ -147,11 +151,11 @@ fn peer_url(member: &wire::Member) -> Option<Url> {
     member.peer_urls.iter().find_map(|url| Url::parse(url).ok())
 }
 
-/// Names a sole member after the host in its client URL if it has etcd's default name, which would
-/// read like the name of a machine in messages.
+/// Renames the member of a single-member etcd from `default` to the host in its client URL, because
+/// messages would otherwise seem to refer to a machine called "default".
 ///
-/// Members of a cluster keep their names, because daemons of all versions identify them by name in
-/// their reports on the links between the members.
+/// Members of a larger cluster keep their names. Daemons of all versions use those names when they
+/// report on the links between members.
 fn replace_default_name(members: &mut [wire::Member]) {
     if let [member] = members
         && member.name == "default"

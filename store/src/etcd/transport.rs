@@ -37,8 +37,8 @@ const BACKGROUND_TIMEOUT: Duration = Duration::from_secs(5);
 pub(super) enum Route {
     /// Any number of members, beginning with the preferred one. For idempotent calls.
     Any,
-    /// At most one member. If a write were repeated and the second member rejected it, the first
-    /// might still have applied it.
+    /// At most one member, for writes. Resending a write would make its outcome ambiguous: the
+    /// second member could reject it because the first has already applied it.
     Once,
 }
 
@@ -148,9 +148,11 @@ impl Transport {
         }
     }
 
-    /// Pings the members, and prefers one that responds. This precedes a write, which cannot be
-    /// retried on a second member, and is most urgent just after a host and its etcd member have
-    /// died.
+    /// Pings the etcd members, and makes one that responds the first choice for the next request.
+    ///
+    /// This runs before a write, because a write that gets no response cannot be retried on another
+    /// member. It matters most in a failover, when the dead leader's host may also have run an etcd
+    /// member.
     async fn prefer_one_that_answers(&self, deadline: Deadline) {
         let members = self.members();
         if members.len() == 1 || is_busy(&members[self.preferred()]) {
@@ -196,9 +198,9 @@ impl Transport {
                     None => return Err(self.unanswered(&failed, None)),
                 },
                 () = sleep_until(deadline.at) => {
-                    // If the hedge delay exceeds the call's timeout, no second member is ever
-                    // tried. So prefer the next one, or all calls would keep going to a dead
-                    // member.
+                    // The call has timed out. If the hedge delay was longer than the timeout, no
+                    // second member was tried. Make the next member the first choice, or all later
+                    // calls would also go only to a member that may be dead.
                     if let Some((next, _)) = untried.next().filter(|_| hedge_delay >= deadline.original_timeout.max(MIN_HEDGE_DELAY * 2)) {
                         self.prefer(next);
                     }
@@ -224,8 +226,10 @@ impl Transport {
                 Err(_) => Error::new(ErrorKind::Unanswered, silence(deadline)),
             };
             let was_sent = error.kind != ErrorKind::Unreached;
-            // The next member may be dead, so keep preferring this one if it is only busy, or if
-            // the call's timeout was too short to judge it.
+            // Make the next member the first choice for later calls, if this one was unreachable or
+            // seems dead. It does not count as dead if it is answering other requests, or if the
+            // timeout was too short to tell. Switching needlessly is risky, because the next member
+            // may be dead.
             if !was_sent || deadline.original_timeout >= MIN_HEDGE_DELAY && !is_busy(member) {
                 self.prefer((number + 1) % self.members().len());
             }
@@ -292,8 +296,9 @@ impl Transport {
             return call(&None).await;
         };
         let token = login.token(None, self).await?;
-        // Without a token, etcd uses the client certificate's common name as the user. So `Denied`
-        // may also mean that a login is needed.
+        // Decides whether to log in again and retry. Besides a rejected token, this covers
+        // "permission denied" for a request without a token. etcd then used the client
+        // certificate's common name as the user, and the configured user may have the permission.
         let is_old = |error: &Error| {
             error.lacks_token() || error.kind == ErrorKind::Denied && token.is_none()
         };
@@ -316,17 +321,20 @@ impl Transport {
         token: Option<HeaderValue>,
     ) -> Result<Reply, Error> {
         let connections = member.pool.connections();
-        // The preferred member keeps failing, so no other member responds either, and the token may
-        // be the cause. It contains a raft index, and a restored etcd blocks until it has reached
-        // that index again.
+        // If requests to the preferred member have failed for so long that its connection was
+        // replaced, also get a new auth token. No other member is responding either, or it would
+        // have become the preferred one, so the token may be the cause. A token contains a raft
+        // index, and an etcd restored from a snapshot blocks requests until it reaches that index
+        // again.
         if connections.are_replaced
             && member.number == self.preferred()
             && let Some(login) = &self.0.login
         {
             login.replace_token(self);
         }
-        // Only these calls show that the connection is usable. Others may succeed without a quorum,
-        // or without a token check.
+        // Only transactions, lease grants and revocations, and logins count when judging whether
+        // the connection works. Other calls, and the empty ping transaction, may succeed even
+        // without a quorum or a valid token.
         let shows_use = matches!(
             method,
             wire::TXN | wire::GRANT | wire::REVOKE | wire::AUTHENTICATE
@@ -380,11 +388,11 @@ impl Transport {
         answered.await.unwrap_or_else(ended)
     }
 
-    /// Queries a member's cluster ID, unless it is known to be in the trusted cluster, where every
-    /// ordinary response carries the ID.
+    /// Finds out which etcd cluster a member belongs to. Members of the trusted cluster are
+    /// skipped, because their ordinary responses already carry the cluster ID.
     ///
-    /// The query is a watch, which needs no quorum, and returns the ID even if it is rejected. So
-    /// no auth token is needed, which would be valid in only one cluster.
+    /// The query is a watch request, which needs no quorum, and returns the ID even if it is
+    /// rejected. So it can be sent without an auth token, which would be valid in only one cluster.
     async fn query_cluster(self, number: usize) {
         let (member, clusters) = (&self.members()[number], &self.0.clusters);
         if !clusters.is_ours(number) {
@@ -406,8 +414,9 @@ impl Authenticate for Transport {
         let (this, deadline) = (self.clone(), Deadline::within(BACKGROUND_TIMEOUT));
         Box::pin(async move {
             let call = |member| this.call(member, wire::AUTHENTICATE, &body);
-            // A password check takes longer than the hedge delay, so hedging makes every member run
-            // it. Send a previously rejected password to only one member.
+            // Hedge a login only if etcd has not rejected this password before. A password check is
+            // expensive and takes longer than the hedge delay, so a hedged login makes every member
+            // run it.
             match is_repeated {
                 true => this.send(deadline, call).await,
                 false => this.send_hedged(deadline, MIN_HEDGE_DELAY, call).await,

@@ -40,8 +40,9 @@ impl Client {
             if found.index != index || waits.left().is_zero() {
                 return Ok(found);
             }
-            // Reopen outdated streams only if no event is pending. A configuration reload during
-            // the read raises an event, so the keys are read again first.
+            // Reopen the watch streams if they are outdated, but not while a notification is
+            // pending. A configuration reload during the read above sends one, and the keys should
+            // then be read again first.
             if matches!(updates.has_changed(), Ok(false))
                 && let Some(streams) = lock(self.events()).renew(self.transport())
             {

@@ -1,9 +1,11 @@
 //! Driver: keeps a group from writing at or below a trigger key that belongs to another program.
 //!
-//! A group starts by reading the key, by searching for the previous process's session, or from a
-//! read by `head_start`, which checks the ownership itself. The first ownership check is sent in
-//! parallel with the group's first request, so it adds no round trip. A change that names a session
-//! is never delayed here, because the request that destroys the session could then overtake it.
+//! The ownership is first checked in parallel with the group's first request, so it adds no round
+//! trip. That request is a read of the key, or a search for the previous process's session. A group
+//! may instead start from a read made by `consul/preread.rs`, which checks the ownership itself.
+//!
+//! A write that names a session is never delayed here, because the request that destroys the
+//! session could then overtake it.
 
 use std::future::{Future, pending, ready};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -63,7 +65,8 @@ struct Key {
     may_be_patronis: bool,
     /// Whether the group's first request is still to be answered.
     is_new: AtomicBool,
-    /// The last holder that was seen with the lock flag.
+    /// The last session that was seen holding the key as a proper vip-elector lock. If a plain
+    /// write later removes the lock flag, this session is still known not to be another program's.
     marked_holder: Mutex<Option<SessionId>>,
     owner: OnceLock<Owner>,
     found: Notify,
@@ -100,8 +103,9 @@ impl<S: Store> Guarded<S> {
     async fn change(&self, change: Change, mut timeout: Duration) -> Outcome {
         let key = &self.key;
         key.is_new.store(false, Ordering::Relaxed);
-        // Check the ownership again, because only `MarkAbandoned` creates a lock at a missing key,
-        // and Patroni's leader key is missing during Patroni's failovers.
+        // Before creating a lock at a missing key, check again that the key is not Patroni's,
+        // because Patroni's leader key is missing during its failovers. `MarkAbandoned` is the only
+        // change that creates a missing key.
         if key.may_be_patronis && matches!(change, Change::MarkAbandoned { .. }) {
             let deadline = Deadline::within(timeout);
             key.check_owner(timeout).await?;
@@ -115,8 +119,9 @@ impl<S: Store> Guarded<S> {
         }
     }
 
-    /// Forwards a call to the store. If the response shows an unknown session holding the key
-    /// without the lock flag, identifies that session's program before returning.
+    /// Forwards a call to the store, and inspects the response for signs of another program. If an
+    /// unknown session holds the key without Consul's lock flag, finds out which program that
+    /// session belongs to before returning.
     fn pass_on(&self, call: Call, timeout: Duration) -> impl Future<Output = Outcome> + Send {
         let key = &*self.key;
         self.store.call(call, timeout).then(move |outcome| {
@@ -144,7 +149,8 @@ impl<S: Store> Store for Guarded<S> {
     const NAME: &'static str = S::NAME;
 
     fn call(&self, call: Call, timeout: Duration) -> impl Future<Output = Outcome> + Send {
-        // The rare cases are boxed, because each group has three watches open at any time.
+        // Box the futures of writes and of the first call, so that they do not enlarge the future
+        // of a watch. Each group has three watches pending at all times.
         if let Call::Change(change) = call {
             Either::Right(self.change(change, timeout).boxed())
         } else if self.key.is_first(&call) {
@@ -200,9 +206,11 @@ impl Key {
         Ok(())
     }
 
-    /// Waits for `CHECK_INTERVAL`, then checks again whether the key is Patroni's, since Patroni may
-    /// start while this host holds the key. Watching Patroni's missing keys would cost as many
-    /// requests as polling, and more if other keys change.
+    /// Waits for `CHECK_INTERVAL`, then checks again whether the key is Patroni's, since Patroni
+    /// may start while this host holds the key.
+    ///
+    /// Polling is used because a watch on Patroni's keys, which do not exist yet, would cost as
+    /// many requests, and more if other keys change.
     async fn check_later(&self) {
         sleep(CHECK_INTERVAL).await;
         // Ignore failures; the election already reports an unreachable store.
@@ -230,9 +238,9 @@ impl Key {
     }
 }
 
-/// Returns whether a change only undoes this daemon's own writes. Such changes stay allowed on
-/// another program's key, because a leftover trigger value would look like a permanent leader to
-/// that program.
+/// Returns whether a change only undoes this daemon's own writes. Such changes stay allowed after
+/// the key turns out to be another program's. Otherwise this host's name would remain in the key,
+/// and that program would take it for a leader that never goes away.
 const fn only_undoes(change: &Change) -> bool {
     match change {
         Change::Vacate(_)

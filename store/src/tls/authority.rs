@@ -25,16 +25,17 @@ pub(super) fn flaw(ca: &X509, now: SystemTime) -> Option<String> {
         _ if !ca.key_usage().is_none_or(may_sign) => "lacks keyCertSign".to_owned(),
         _ => return None,
     };
-    // The last part of a subject is the most specific. Replace semicolons, because in error
-    // messages a semicolon introduces the advice.
+    // Name the CA by the last part of its subject, which is the most specific. Replace semicolons
+    // in the name, because error messages use a semicolon to separate the problem from the advice.
     let name = ca.subject_name().entries().last();
     let name = name.map(|part| shorten(part.data().as_slice()).replace(';', ","));
     Some(format!("{UNFIT}'{}' {why}", name.unwrap_or_default()))
 }
 
 fn is_ca(certificate: &X509) -> bool {
-    // `version()` is zero-based, and only X.509 v3 has extensions. The `openssl` crate exposes
-    // basicConstraints only as text.
+    // Accept X.509 v1 and v2 certificates (`version()` is zero-based), since they have no
+    // extensions. For v3, search the text dump for `CA:TRUE`, because the `openssl` crate has no
+    // accessor for basicConstraints.
     certificate.version() < 2
         || String::from_utf8_lossy(&certificate.to_text().unwrap_or_default())
             .lines()

@@ -59,8 +59,9 @@ impl Authority {
             .as_ref()
     }
 
-    /// Returns the parsed certificate if its subject name occurs anywhere in `chain`. Otherwise
-    /// this CA is irrelevant, since webpki could not use it for the chain either.
+    /// Returns this CA's parsed certificate, but only if the CA could have issued a certificate in
+    /// `chain`. As a cheap test, the CA's subject name must occur somewhere in the chain's DER
+    /// bytes. This avoids parsing unrelated CAs, which webpki could not use for the chain either.
     fn if_named_in(&self, chain: &[Vec<u8>]) -> Option<&X509> {
         let name: &[u8] = self
             .for_webpki
