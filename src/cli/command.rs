@@ -167,7 +167,8 @@ fn switchover(command: clap::Command) -> clap::Command {
         .about("Move the VIP to another host")
         .before_help(
             "The leader removes the VIP and hands over. The command waits up to 15 s for the handover.\n\
-             If keepalived has the VIP on HOST and is stopped elsewhere, this prepares HOST to take over.",
+             When migrating from keepalived: if it has the VIP on HOST and is stopped on all other hosts, this\n\
+             command lets vip-elector on HOST take over as soon as you stop keepalived there.",
         )
         .arg(host("The host to move the VIP to [default: the best standby]"))
         .arg(groups("Move only these groups [default: all]"))
@@ -333,7 +334,7 @@ fn daemon() -> Arg {
 pub(super) fn follower() -> Arg {
     switch(
         "follow",
-        "Read the config file and flags as `vip-elector follow` does",
+        "Patroni mode: read the config file and flags as `vip-elector follow` does",
     )
 }
 

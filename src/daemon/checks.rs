@@ -459,7 +459,7 @@ fn of_vip_manager(group: &Group, is_stopped: bool, checks_vip: bool) -> Vec<Reas
 /// daemon.
 fn hidden_check(id: &str) -> Reason {
     let what =
-        format!("Consul does not show check '{id}', so a script's exit status 1 goes unnoticed");
+        format!("Consul does not show check '{id}', so its warning state would go unnoticed");
     let rule = Rule::read("service_prefix", "");
     let remedy =
         format!("add `{rule}` to the token's policy, or register the check if it is missing");

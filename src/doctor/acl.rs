@@ -64,8 +64,8 @@ const PRIVATE_ETCD_GUARD: &str = "\
 /// <https://github.com/hashicorp/consul/pull/16097>.
 const AGENT_TOKEN: &str = "
 # Consul 1.15 and later deregister services with the agent's token (acl.tokens.agent), not with vip-elector's.
-# The agent's token needs write access to the agent's node, which -node-identity grants. Otherwise the
-# service vip-elector stays in the catalog after the daemon stops.
+# That token needs write access to the agent's node: create it with `consul acl token create -node-identity`.
+# Otherwise Consul still lists the service vip-elector after the daemon stops.
 ";
 
 /// An ACL rule that the daemon's token needs, with its explanation.
@@ -157,14 +157,14 @@ fn sessions(config: &Config) -> RequiredRule {
             rule,
             "Creating sessions, and ending the session of an unresponsive leader (--peer-watch). ",
             "Without\n\
-             this rule, no host can become the leader. The narrower session \"NODE\" (each host's own Consul\n\
-             node) also works, but a failover then waits until Consul detects the failure.",
+             this rule, no host can become the leader. You can limit the rule to session \"NODE\" (each host's\n\
+             own Consul node), but a failover then waits until Consul detects the failure.",
         ),
         None => RequiredRule::vital(
             rule,
             "The session that holds the lock. ",
-            "Without this rule, no host can become the leader. The narrower\n\
-             session \"NODE\" (each host's own Consul node) is enough if all hosts have the same --lock-delay.",
+            "Without this rule, no host can become the leader. You can limit\n\
+             the rule to session \"NODE\" (each host's own Consul node) if all hosts have the same --lock-delay.",
         ),
     }
 }
@@ -174,16 +174,16 @@ fn services(mode: CheckMode) -> RequiredRule {
     match mode {
         CheckMode::Session => RequiredRule::feature(
             rule,
-            "The maintenance mode (consul maint -service) of the service that --check-id belongs to. ",
+            "Reading the --check-id check and its service's maintenance mode (consul maint -service). ",
             "Without\n\
-             this rule, service maintenance and check scripts that exit with 1 are ignored, and the verdict\n\
-             is UNKNOWN at best. The narrower service \"NAME\" (the check's service) is enough.",
+             this rule, service maintenance and the check's warning state are ignored, and the verdict\n\
+             is UNKNOWN at best. You can limit the rule to the check's own service.",
         ),
         CheckMode::Watch => RequiredRule::vital(
             rule,
             "Reading the --check-id check (--check-mode=watch). ",
             "Without this rule, no host can become the\n\
-             leader. The narrower service \"NAME\" (the check's service) is enough.",
+             leader. You can limit the rule to the check's own service.",
         ),
     }
 }

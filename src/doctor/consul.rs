@@ -192,7 +192,7 @@ fn evaluate_deregistration(facts: &ConsulFacts, findings: &mut Findings) {
         findings.unknown(
             Subject::Agent,
             "cannot check the Consul agent's own token, which Consul 1.15 and later use to deregister the service vip-elector",
-            format!("check that acl.tokens.agent has {rule}; otherwise a stopped daemon stays in the catalog"),
+            format!("check that acl.tokens.agent has {rule}; otherwise Consul still lists the service after the daemon stops"),
         );
     }
 }
@@ -355,7 +355,11 @@ fn evaluate_agent(agent: &Result<AgentSettings, Failure>, findings: &mut Finding
         Ok(agent) => agent,
         Err(failure) => {
             let remedy = "check manually that leave_on_terminate is false in the Consul agent's configuration";
-            return findings.unknown(Subject::Agent, failure, remedy);
+            let note = match failure.kind == FailureKind::Denied {
+                true => "; only doctor needs this rule, unless `vip-elector acl-policy` prints it",
+                false => "",
+            };
+            return findings.unknown(Subject::Agent, failure, format!("{remedy}{note}"));
         }
     };
     let AgentSettings { node, version, .. } = agent;

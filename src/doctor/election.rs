@@ -113,7 +113,7 @@ fn holder(read: &Examined) -> Option<&str> {
 /// Returns the name of each host with a running daemon. If a host cannot vouch for the leader
 /// (extend its lease by answering heartbeats), advice for fixing that is included.
 fn possible_voters(entries: &GroupRead) -> impl Iterator<Item = (&str, Option<&str>)> {
-    const COMPANION: &str = "add --manage-vip on that host, as in step 3 of vip-manager.md";
+    const COMPANION: &str = "add --manage-vip on that host, as in step 3 of vip-manager.md; vouching requires that flag";
     const NO_PORT: &str = "on that host, remove --peer-watch=off; if its log reports that the UDP port is in use, free the port or change --peer-listen";
     const NO_MACHINE: &str =
         "on that host, remove --vouch=off, and check that /etc/machine-id has a valid ID";
@@ -153,7 +153,7 @@ pub(super) fn evaluate(
         findings.warning(
             Subject::Drain,
             "this host is drained, so it cannot become the leader",
-            "to end the drain, run `vip-elector resume` with the same flags",
+            "to end the drain, run `vip-elector resume` (with the flags that you gave doctor, if any)",
         );
     }
     let is_unique = evaluate_duplicate_names(name, read, own, findings);

@@ -4,7 +4,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use super::report::{Findings, Subject};
+use super::report::{Findings, NO_DAEMON, Subject};
 use super::{AS_ROOT, DaemonProcess};
 use crate::process::privileges::DROP_IN;
 
@@ -142,10 +142,7 @@ fn evaluate_daemons(facts: &HostFacts, findings: &mut Findings) {
                 Subject::Daemon,
                 format!("the daemon for {group} is running (process {pid})"),
             ),
-            Ok(None) => findings.ok(
-                Subject::Daemon,
-                format!("no daemon is running for {group} yet"),
-            ),
+            Ok(None) => findings.ok(Subject::Daemon, format!("{NO_DAEMON} for {group} yet")),
             Err(why) => {
                 all_seen = false;
                 let what = format!("cannot check whether a daemon is running for {group}: {why}");

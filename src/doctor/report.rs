@@ -10,6 +10,9 @@ use super::repeats::Explained;
 pub use super::subject::Subject;
 use crate::cli::style::Style;
 
+/// The start of the finding that a group has no daemon on this host. The summary repeats that fact.
+pub(super) const NO_DAEMON: &str = "no daemon is running";
+
 /// All findings, in the order in which they are shown.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
@@ -85,8 +88,18 @@ impl Report {
             ready => format!("ready: {} of {groups} groups\n", ready.len()),
         };
         if ok_count == self.findings.len() {
+            let is_stopped = |finding: &&Finding| finding.what.starts_with(NO_DAEMON);
+            let result = match self.findings.iter().filter(is_stopped).count() {
+                0 => "no problem found on this host or in the store",
+                stopped if stopped < *groups => {
+                    "the configuration passed its checks, but the daemon is not running on this host for some groups"
+                }
+                _ => {
+                    "the configuration passed its checks, but the daemon is not running on this host"
+                }
+            };
             return format!(
-                "ok: no problem found in {}, {}, this host or the store\n{verdicts}",
+                "ok: {result} (checked {} with {})\n{verdicts}",
                 counted(*groups, "group", "groups"),
                 counted(*addresses, "VIP", "VIPs")
             );

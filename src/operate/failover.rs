@@ -63,7 +63,7 @@ impl<S: Admin> Operator<'_, S> {
     ) -> Result<(), Error> {
         let (waits, mut failed) = self.waits(groups, is_named).await?;
         if waits.is_empty() && failed.is_empty() {
-            self.print_line("nothing was changed: there is no blocked failover to force; see `vip-elector status`");
+            self.print_line("nothing was changed: no host is waiting to take over the VIP, so there is no wait to skip; see `vip-elector status`");
         }
         let promises = waits
             .iter()

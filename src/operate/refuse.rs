@@ -80,6 +80,9 @@ pub(super) fn switchover(
             shell_word(to)
         )),
         Some(host) if host.role == HostRole::Candidate && is_fit_successor(view, host) => Ok(()),
+        Some(host) if host.role == HostRole::Witness => refuse(format!(
+            "{to} cannot lead: it is a witness, which never holds the VIP; choose another host"
+        )),
         Some(host) => quoting(format!("{to} cannot lead: "), host.health.clone()),
         None => refuse(no_such_host(group, to, &hosts(view))),
     }
@@ -229,7 +232,7 @@ fn hosts(view: &GroupView) -> Vec<String> {
 
 fn no_such_host(group: &str, host: &str, known: &[String]) -> String {
     let known = match known {
-        [] => "no hosts are known".to_owned(),
+        [] => "no running daemon has registered there".to_owned(),
         known => format!("known hosts: {}", known.join(", ")),
     };
     format!("no host named {host} in {group}; {known}")

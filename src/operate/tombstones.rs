@@ -109,7 +109,9 @@ async fn change(
         store
             .write_or_delete(group, &tombstone_key, None, REQUEST_TIMEOUT)
             .await?;
-        return Ok(format!("{group}: {address} may be added again\n"));
+        return Ok(format!(
+            "{group}: {address} is restored; hosts that have it in their config file can use it again\n"
+        ));
     }
     store
         .write_or_delete(group, &tombstone_key, Some(&[]), REQUEST_TIMEOUT)
@@ -118,7 +120,7 @@ async fn change(
     if let hosts @ [_, ..] = &hosts_with(read, address)[..] {
         let hosts = hosts.join(" and ");
         message += &format!(
-            ". The leader keeps the VIP while its config file lists it; remove it from the file on {hosts}"
+            ". However, the current leader keeps the VIP while its config file lists it; remove it from the file on {hosts}"
         );
     }
     Ok(format!("{message}\n"))

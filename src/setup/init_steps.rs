@@ -149,7 +149,7 @@ fn steps_for_further_hosts(site: &Site, flags: &Init) -> String {
 fn next_steps(site: &Site, commands: &str, flags: &Init) -> String {
     let udp = udp_ports(site);
     let order = match flags.from.is_empty() {
-        true => "   The order does not matter.",
+        true => "   The machines can join in any order.",
         false => {
             "   First, on each host that does not hold the VIP: sudo systemctl disable --now keepalived\n   \
              Then join in any order. The last join prints when to stop keepalived on the host that holds the VIP."

@@ -60,8 +60,8 @@ pub(super) async fn run(is_forced: bool) -> anyhow::Result<()> {
     };
     ensure!(
         is_forced && nix::unistd::geteuid().is_root(),
-        "this would stop {}, and delete\n  {}\n{consequence} To proceed, run: sudo vip-elector leave --force",
-        units.join(" and "),
+        "this would stop {}, and delete\n  {}\n\n{consequence} To proceed, run: sudo vip-elector leave --force",
+        units.join(", "),
         paths.join("\n  ")
     );
     let _lock = system::lock()?;

@@ -91,7 +91,7 @@ pub fn describe_failover(config: &Config) -> Option<String> {
                 takeover: {why}"
             )
         }
-        _ => "a failed leader is replaced after the lock-delay (0.85 s by default), provided that \
+        _ => "a failed leader is replaced after the lock-delay, provided that \
             it has voters and its kernel supports the nftables fence"
             .to_owned(),
     })

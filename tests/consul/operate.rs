@@ -121,7 +121,10 @@ async fn a_group_is_operated_from_elsewhere() {
         shown.contains("no leader: the trigger key does not exist"),
         "{shown}"
     );
-    refused(&run(&["switchover"]), "service/op/leader has no leader");
+    refused(
+        &run(&["switchover"]),
+        "cannot switch over service/op/leader: no leader",
+    );
 
     let first = one.start();
     first.wait_for_log("LOCK ACQUIRED", 1);

@@ -198,7 +198,7 @@ fn check_config_reports_expected_failover_time() {
     for (flag, end) in [
         (
             "--ttl=20s",
-            "(0.85 s by default), provided that it has voters and its kernel supports the nftables fence",
+            "after the lock-delay, provided that it has voters and its kernel supports the nftables fence",
         ),
         (
             "--lock-delay=3s",

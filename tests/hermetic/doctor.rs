@@ -61,7 +61,15 @@ warning  name   another  [31mhost  has it
     report.findings.retain(|finding| finding.level == Level::Ok);
     assert_eq!(
         report.text(Style::Plain),
-        "ok: no problem found in 1 group, 2 VIPs, this host or the store\n"
+        "ok: no problem found on this host or in the store (checked 1 group with 2 VIPs)\n"
+    );
+    let mut stopped = Findings::of(None);
+    stopped.ok(Subject::Daemon, "no daemon is running for vip/vip yet");
+    report.findings.extend(stopped.done());
+    assert_eq!(
+        report.text(Style::Plain),
+        "ok: the configuration passed its checks, but the daemon is not running on this host \
+         (checked 1 group with 2 VIPs)\n"
     );
 }
 

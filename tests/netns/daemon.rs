@@ -133,7 +133,7 @@ fn check_config(cluster: &Cluster, host: &Host) -> Result<(), Box<dyn Error>> {
         "kernel: supports the nftables fence",
         "limits: 1 of 10000 groups, 193 of this shell's ",
         " open files, up to 256 hosts in a group",
-        "a failed leader is replaced after the lock-delay (0.85 s by default), provided that it has voters",
+        "a failed leader is replaced after the lock-delay, provided that it has voters",
     ] {
         assert!(printed.contains(value), "{value} is not in:\n{printed}");
     }

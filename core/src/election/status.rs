@@ -182,8 +182,8 @@ pub enum NoVotersReason {
     Off,
     /// The store's ACL does not allow this host to write the voter list.
     NotAllowed,
-    /// The candidate with this name cannot give the promise not to take the lock, because it has
-    /// the option `vouch` off or receives no heartbeats.
+    /// The candidate with this name cannot give the promise not to take the lock, because it
+    /// manages no VIP, has the option `vouch` off, or receives no heartbeats.
     CannotVouch(String),
     /// No other host replies to the leader's heartbeats.
     NoHostReplies,
@@ -214,8 +214,8 @@ impl Sentence for NoVotersReason {
             }
             Self::CannotVouch(host) => write!(
                 f,
-                "{host} cannot vouch for the leader: it has --vouch=off, or receives no \
-                 heartbeats"
+                "{host} cannot vouch for the leader: it lacks --manage-vip, has --vouch=off, or \
+                 receives no heartbeats"
             ),
             Self::NoHostReplies => f.write_str("no other host answers"),
             Self::NotYet => f.write_str("this host has just become the leader"),

@@ -64,7 +64,7 @@ fn reason(store: &Wording, state: State, host: &str, removed: &[IpAddr], result:
     );
     if store.is_private {
         remedy += &format!(
-            "; after `init --update`, run `sudo vip-elector join {}.join` there with the newest file instead",
+            "; if you changed the VIPs with `init --update`, do neither: run `sudo vip-elector join {}.join` there with the newest file",
             shell_word(host)
         );
     }

@@ -273,8 +273,12 @@ pub(crate) fn is_refused(kind: FailureKind, causes: &[Cause]) -> bool {
 
 /// Returns the remedy for unreachable servers whose machines may be off.
 pub(super) fn power_on_advice(store: &Wording, names: &str) -> String {
-    format!(
-        "power on {names}; if already on, check the network, or {}",
-        store.start_server
-    )
+    let start = store.start_server;
+    match store.is_private {
+        true => format!(
+            "start etcd on {names} (service vip-elector-etcd), or power on the machine if it is \
+             off; if etcd is already running, check the network, or {start}"
+        ),
+        false => format!("power on {names}; if already on, check the network, or {start}"),
+    }
 }

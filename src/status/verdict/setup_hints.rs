@@ -119,7 +119,6 @@ pub(super) fn lacking(facts: &VerdictFacts<'_>) -> Option<Reason> {
     let name = facts
         .daemon
         .and_then(|daemon| daemon.group.rsplit('/').next());
-    let name = name.unwrap_or("NAME");
     let (names, remedy) = match (names(&off), names(&on)) {
         (off, _) if !off.is_empty() => {
             let remedy = format!(
@@ -128,11 +127,14 @@ pub(super) fn lacking(facts: &VerdictFacts<'_>) -> Option<Reason> {
             (off, remedy)
         }
         (_, on) if !on.is_empty() => {
-            let remedy = format!(
-                "on {on}, install {name}.yml and run `sudo systemctl enable --now \
-                 vip-elector@{}`, or join with a file that includes this VIP",
-                shell_word(name)
-            );
+            let install = match name {
+                Some(name) => format!(
+                    "install {name}.yml and run `sudo systemctl enable --now vip-elector@{}`",
+                    shell_word(name)
+                ),
+                None => "install this group's config file and enable its service".to_owned(),
+            };
+            let remedy = format!("{install} on {on}, or join with a file that includes this VIP");
             (on, remedy)
         }
         _ => return None,

@@ -198,7 +198,8 @@ fn evaluate_quorum(
     };
     let repair = fault.as_ref().filter(|_| all.len() > 1);
     let remedy = repair.map_or(spread, |(_, remedy)| remedy);
-    let what = format!("{why}; if {machine} fails, the quorum is lost and no host can take over");
+    let what =
+        format!("{why}; if machine {machine} fails, the quorum is lost and no host can take over");
     let reason = AtRisk.because(Kind::StoreQuorum, what, remedy);
     // Delay the advice only for a server fault, which may be transient. Waiting does not help if
     // there are too few servers.

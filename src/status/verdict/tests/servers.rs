@@ -78,7 +78,8 @@ fn down_machine_is_listed_before_its_symptoms() {
     site.stop("c");
     let reasons = site.verdict_on(&PRIVATE_ETCD, health(switch_c_off)).reasons;
     assert!(
-        reasons[0].remedy.starts_with("power on sc;") && !reasons[0].remedy.contains("etcdctl")
+        reasons[0].remedy.starts_with("start etcd on sc (")
+            && !reasons[0].remedy.contains("etcdctl")
     );
     assert_eq!(reasons[1].code, Kind::ClosedPort.code());
 }
@@ -127,7 +128,7 @@ fn store_outage_is_blamed_on_servers_when_they_have_lost_quorum() {
     }))
     .unwrap();
     assert_eq!(what, "etcd is down on sa, sc");
-    assert!(remedy.starts_with("power on sa or sc;"), "{remedy}");
+    assert!(remedy.starts_with("start etcd on sa or sc ("), "{remedy}");
 }
 
 #[test]
@@ -215,7 +216,11 @@ fn last_running_machine_reports_down_servers_before_its_own_network_problems() {
     });
     let codes = Vec::from_iter(verdict.reasons.iter().map(|reason| &*reason.code));
     assert_eq!(codes, [Kind::StoreSilent, Kind::CutOff].map(Kind::code));
-    assert!(verdict.reasons[0].remedy.starts_with("power on sa or sc;"));
+    assert!(
+        verdict.reasons[0]
+            .remedy
+            .starts_with("start etcd on sa or sc (")
+    );
 }
 
 #[test]

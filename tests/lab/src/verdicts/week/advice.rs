@@ -44,7 +44,8 @@ const IF_STOPPED_HERE: &[&str] = &["start vip-elector on this host, or check its
 const IF_OFF: &[&str] = &[
     "power on AWAY",
     "power on AWAY, or start vip-elector there",
-    "if already on, check the network, or run `sudo vip-elector doctor` there",
+    "start etcd on AWAY (service vip-elector-etcd), or power on the machine if it is off",
+    "if etcd is already running, check the network, or run `sudo vip-elector doctor` there",
 ];
 
 /// A machine whose daemon is down, or was down a moment ago.
