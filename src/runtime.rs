@@ -262,7 +262,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn group_file_has_escaped_name_in_first_runtime_directory() {
+    fn state_file_path_is_first_configured_runtime_directory_plus_escaped_group_name() {
         let directory = RuntimeDirectory::of(Some("/run/first:/run/second"));
         assert_eq!(
             directory.file("service/pg cluster/leader", "session"),

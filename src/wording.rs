@@ -293,7 +293,7 @@ mod tests {
     }
 
     #[test]
-    fn etcdctl_advice_gets_connection_flags_only_for_private_etcd() {
+    fn suggested_etcdctl_command_includes_endpoint_and_tls_flags_only_for_etcd_set_up_by_init() {
         let (advice, at) = ("delete it with `etcdctl del a/b`", "https://[::1]:8579");
         assert_eq!(ETCD.with_endpoints(advice, at), advice);
         assert_eq!(

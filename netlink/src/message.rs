@@ -330,7 +330,7 @@ mod tests {
     }
 
     #[test]
-    fn address_age_is_unknown_if_timestamp_is_older_than_any_lease() {
+    fn address_age_is_unknown_if_kernels_timestamp_for_it_is_implausibly_old() {
         let vip = Vip::host("192.0.2.9".parse().unwrap());
         // The address has the timestamp 0, and 5 s of lifetime left.
         let message = add_message(3, vip, Lifetime::seconds(5).unwrap());

@@ -56,7 +56,7 @@ mod tests {
     }
 
     #[test]
-    fn address_counts_as_on_link_only_within_subnet_of_another_address() {
+    fn address_is_on_link_only_if_subnet_of_another_address_on_the_interface_contains_it() {
         // Each case has an address, the interface's addresses, and whether their subnets cover it.
         let cases: &[(&str, &[&str], bool)] = &[
             ("192.0.2.9", &[], false),

@@ -191,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn every_shell_completes_values_hosts_and_groups() {
+    fn every_shell_completes_option_values_and_host_names_and_group_names() {
         for shell in [Shell::Bash, Shell::Zsh, Shell::Fish] {
             let script = script(shell).unwrap();
             for row in options::flags().filter(|row| !row.words.is_empty()) {

@@ -144,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn patroni_mode_config_causes_port_clash_warning_when_it_opens_a_port() {
+    fn port_clash_warning_skips_patroni_mode_config_that_opens_no_port() {
         let path = "/etc/vip-elector/follow/pg.yml";
         assert!(warning("", path, &file(11, "")).unwrap().starts_with(path));
         let hetzner = file(11, "").replace("netmask", "manager-type: hetzner, netmask");

@@ -136,7 +136,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn scaling_limits_take_effect_at_expected_numbers_of_groups() {
+    fn lease_and_peer_settings_change_above_100_256_and_2000_groups() {
         let first = |applies: fn(Pacing) -> bool| {
             (0..=MAX_GROUPS).find(|groups| applies(pacing(*groups, true)))
         };

@@ -339,7 +339,7 @@ mod tests {
     }
 
     #[test]
-    fn lock_delay_below_three_seconds_is_used_only_for_fast_takeover_when_available() {
+    fn normal_takeover_waits_three_seconds_if_short_lock_delay_is_reserved_for_fast_takeover() {
         for (options, has_fence, expected) in [
             ("lock-delay: 2s", true, (3000, 2000)),
             ("lock-delay: 1s", true, (3000, 1000)),
@@ -381,7 +381,7 @@ mod tests {
     }
 
     #[test]
-    fn session_settings_text_matches_previous_release() {
+    fn default_session_settings_serialize_to_same_string_as_in_previous_release() {
         let config = config_with("ip: 10.77.0.100, netmask: 24");
         let sample = include_str!("../../tests/released/d600da71/live.session");
         let sample: serde_json::Value = serde_json::from_str(sample).unwrap();
@@ -393,7 +393,7 @@ mod tests {
 
     /// The next process adopts a session only if this text is unchanged.
     #[test]
-    fn session_settings_text_matches_version_0_8() {
+    fn custom_session_settings_serialize_to_same_string_as_in_version_0_8() {
         let config = config_with(
             "ip: 10.77.0.100, netmask: 24, vip-elector: {addresses: ['fd00::9/64'], \
              check-id: web, ttl: 15s, lock-delay: 2500ms, liveness-ttl: 4s}",

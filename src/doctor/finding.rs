@@ -190,7 +190,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_failover_ready_finding_is_marked_as_ready() {
+    fn is_ready_flag_is_set_by_findings_ready_but_not_by_findings_ok() {
         let mut findings = Findings::default();
         findings.ready("web2 takes over");
         findings.ok(Subject::Verdict, "none yet");

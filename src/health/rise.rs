@@ -113,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn initial_health_survives_single_contrary_result() {
+    fn one_check_result_is_not_enough_to_flip_the_initial_health_state() {
         assert_eq!(believed_after(Health::Good, 3, 2, "---"), "++-");
         let bad = Health::Bad("x".into());
         assert_eq!(believed_after(bad, 3, 2, "++"), "-+");

@@ -234,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn script_that_fails_or_only_mentions_keepalived_is_accepted() {
+    fn script_is_not_flagged_for_stopping_keepalived_if_it_exits_nonzero_or_only_mentions_it() {
         for text in [
             "systemctl stop keepalived\n\necho stopped\nexit 1",
             "pidof nginx || { pkill keepalived; exit 2; }",

@@ -135,7 +135,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn http_body_requires_status_200_and_honours_content_length() {
+    fn http_parser_returns_body_only_for_status_200_with_content_length_bytes_present() {
         for (response, expected) in [
             ("HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\n{}", Some("{}")),
             (

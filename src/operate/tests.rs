@@ -473,7 +473,7 @@ fn unreachable_vip_is_reported_on_leader_and_standby() {
 }
 
 #[test]
-fn standby_waiting_for_dead_leader_advises_failover_not_switchover() {
+fn status_suggests_forced_failover_while_standby_waits_out_a_dead_leader() {
     let mut group = usual();
     edit(&mut group.services)[0].alive = false;
     group.lock = LockState::Abandoned {
@@ -520,7 +520,7 @@ fn lock_holder_is_not_shown_as_leader_unless_daemon_leads() {
 }
 
 #[test]
-fn status_reports_deleted_trigger_key_without_printing_vacant_placeholder() {
+fn status_says_trigger_key_was_deleted_instead_of_printing_internal_marker_value() {
     let mut group = usual();
     group.lock = LockState::Abandoned {
         index: 42,
@@ -593,7 +593,7 @@ fn reason_for_not_leading_is_shown_with_its_time() {
 /// The time must come from the voter list, because the Consul service only records when the process
 /// first led any of its groups.
 #[test]
-fn leadership_start_time_is_read_from_leaders_current_peer_list() {
+fn status_shows_leader_since_time_from_voter_list_only_if_lock_refers_to_that_list() {
     let mut group = usual();
     let number = ListNumber(NonZero::<u32>::MIN);
     let hosts = Vec::new();
@@ -716,7 +716,7 @@ fn remedy_at_end_of_long_message_is_not_truncated() {
 }
 
 #[test]
-fn host_is_found_if_session_is_named_after_another_group() {
+fn status_finds_consul_node_of_host_whose_session_is_shared_with_another_group() {
     let mut seen = usual();
     for session in edit(&mut seen.sessions) {
         session.name = session.name.replace(KEY, "another/key");

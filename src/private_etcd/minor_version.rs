@@ -177,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn cluster_version_also_limits_accepted_etcd_versions() {
+    fn local_etcd_version_must_be_compatible_with_the_version_the_cluster_runs_at() {
         advises("3.4.23", &site(&["3.5.16"], "3.5.0"), "3.5");
         let mut upgrading = site(&["3.5.16"], "3.4.0");
         for own in ["3.4.23", "3.6.13"] {

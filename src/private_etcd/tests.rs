@@ -76,7 +76,7 @@ fn certificate_dates_are_checked_on_host_without_etcd_member() {
 }
 
 #[test]
-fn wrong_source_address_is_reported_only_for_etcd_member() {
+fn unexpected_outgoing_ip_address_is_reported_only_on_hosts_that_run_etcd() {
     let [own, to, used] = [11, 12, 99].map(|last| [192, 0, 2, last].into());
     let mut facts = machine(15, |_| ());
     facts.wrong_source = Some(WrongSource { own, to, used });
@@ -88,7 +88,7 @@ fn wrong_source_address_is_reported_only_for_etcd_member() {
 }
 
 #[test]
-fn full_disk_is_reported_instead_of_data_corruption() {
+fn etcd_corruption_error_is_attributed_to_full_disk_when_no_space_is_left() {
     let found = problems(&machine(15, |member| {
         member.unit = unit("NRestarts=1", 1);
         (member.free_bytes, member.exit_cause) = (Some(0), Some(ExitCause::Damaged));
@@ -97,7 +97,7 @@ fn full_disk_is_reported_instead_of_data_corruption() {
 }
 
 #[test]
-fn exit_cause_uses_error_logged_before_latest_panic() {
+fn reason_for_etcd_crash_is_extracted_from_the_log_of_its_latest_run() {
     let log = r#"panic: failed to open database
 {"level":"panic","msg":"failed to open database","error":"permission denied\u001b"}
 {"level":"fatal","msg":"discovery failed","error":"walpb: crc mismatch"}"#;
@@ -110,7 +110,7 @@ fn exit_cause_uses_error_logged_before_latest_panic() {
 }
 
 #[test]
-fn panic_on_unknown_raft_entry_leads_to_advice_to_install_next_etcd_minor_version() {
+fn etcd_upgrade_is_suggested_when_etcd_panics_with_not_implemented() {
     let remedy = |own, log| {
         let found = problems(&machine(15, |member| {
             member.unit = unit("NRestarts=1", 1);
@@ -149,7 +149,7 @@ fn corruption_is_diagnosed_only_if_crashing_goroutine_is_in_bbolt() {
 }
 
 #[test]
-fn local_etcd_problem_leaves_down_or_unknown_group_state_unchanged() {
+fn local_etcd_failure_does_not_change_a_group_status_of_down_or_unknown() {
     let stopped = problems(&machine(15, |member| {
         member.unit = unit("ActiveState=inactive", 1)
     }));

@@ -112,7 +112,7 @@ mod tests {
     }
 
     #[test]
-    fn diagnostics_of_bash_do_not_repeat_command() {
+    fn secret_command_arguments_are_masked_in_bash_error_messages() {
         for (command, expected) in [
             ("true -pSECRET (", "/bin/sh: syntax error in ***"),
             ("sh -c 'kill -9 $$' -pSECRET; :", "/bin/sh: Killed ***"),
@@ -134,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn command_is_absent_from_shell_command_line() {
+    fn command_arguments_are_not_visible_in_proc_cmdline_of_the_parent_shell() {
         // The program prints the command line of its parent, which is the shell or this test.
         const SHOW: &str = "/bin/sh -c 'cat /proc/$PPID/cmdline' webd";
         with_each_shell(|path| {

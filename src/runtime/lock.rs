@@ -115,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn uncreatable_directory_returns_unusable_error() {
+    fn taking_group_lock_fails_if_runtime_directory_cannot_be_created() {
         let directory = RuntimeDirectory::of(Some("/proc/nowhere"));
         let refused = GroupLock::take(&directory, "key").unwrap_err();
         assert!(matches!(refused, Error::Unusable { .. }), "{refused}");

@@ -139,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn closed_peer_ports_do_not_allow_bootstrap_if_cluster_existed() {
+    fn new_etcd_cluster_is_not_bootstrapped_just_because_existing_members_refuse_connections() {
         let join = JoinFile {
             has_cluster: true,
             ..first_file()

@@ -182,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn join_installs_but_does_not_start_group_with_edited_vip_when_config_files_are_per_host() {
+    fn group_with_manually_changed_vip_needs_editing_after_join_if_config_is_not_shared() {
         for other_file in [None, Some(PER_MACHINE)] {
             let edited = found(&older_site(), other_file, EDITED);
             assert!(matches!(edited, Some(Outdated::NeedsEdits(_))));

@@ -247,13 +247,13 @@ mod tests {
     }
 
     #[test]
-    fn vip_cannot_be_reused_until_host_dropped_from_its_group_is_retired() {
+    fn removed_vip_cannot_be_reused_while_a_removed_host_is_still_registered_in_the_store() {
         assert!(waits_for_lb3(&["api", "vip"], &json!([])));
         assert!(!waits_for_lb3(&["api"], &json!([])));
     }
 
     #[test]
-    fn vip_cannot_be_reused_while_a_host_has_applied_a_different_config_change() {
+    fn removed_vip_cannot_be_reused_if_a_host_has_applied_only_the_removal_of_another_vip() {
         assert!(waits_for_lb3(&["api", "vip"], &removal("10.0.0.2")));
         assert!(!waits_for_lb3(&["api", "vip"], &removal("10.0.0.1")));
     }

@@ -147,7 +147,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn migration_picks_keepalived_master_as_target_once_backups_have_stopped_keepalived() {
+    fn migration_switches_over_to_keepalived_master_only_after_backups_stop_keepalived() {
         let statement = |codes: &[&str]| {
             statement_in(&serde_json::json!({ "not_leading": "", "not_leading_codes": codes }))
                 .unwrap()

@@ -209,7 +209,7 @@ fn every_reason_disappears_when_its_cause_is_fixed() {
 }
 
 #[test]
-fn failed_leader_hook_is_still_reported_after_command_changes() {
+fn hook_failure_stays_in_status_after_the_hooks_command_line_is_edited() {
     let mut site = Site::new();
     hook_has_failed(&mut site.a);
     site.a.checks.hooks[0].1.command += " --fixed";
@@ -286,7 +286,7 @@ fn list<T>(on: bool, item: T) -> Vec<T> {
 }
 
 #[test]
-fn wait_names_lost_leader_only_if_there_was_one() {
+fn standby_status_mentions_a_lost_leader_only_if_a_leader_was_actually_lost() {
     let why = |lock_delay| {
         let status = Status {
             phase: Phase::Standby,

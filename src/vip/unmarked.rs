@@ -210,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn dropping_the_recorder_deletes_vip_record_despite_write_in_progress() {
+    fn vip_ownership_file_is_deleted_on_drop_even_if_a_write_is_in_progress() {
         let directory = tempfile::tempdir().unwrap();
         let (address, _, record) = absent(&directory);
         let (file, writer) = (address.file.clone(), Arc::clone(&address.writer));
@@ -224,7 +224,7 @@ mod tests {
     }
 
     #[test]
-    fn write_queued_by_dropped_recorder_does_not_overwrite_newer_vip_record() {
+    fn write_still_queued_after_drop_does_not_overwrite_newer_vip_ownership_file() {
         let directory = tempfile::tempdir().unwrap();
         let (address, vip, record) = absent(&directory);
         let file = address.file.clone();

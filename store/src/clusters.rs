@@ -142,7 +142,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn client_switches_to_cluster_of_most_endpoints_only_in_patroni_mode() {
+    fn only_in_patroni_mode_client_follows_when_most_endpoints_move_to_another_cluster() {
         for follows in [false, true] {
             let clusters = Clusters::new((0..3).map(|number: u8| number.to_string()));
             if follows {

@@ -453,7 +453,7 @@ mod tests {
     }
 
     #[test]
-    fn undecodable_key_keeps_cached_content() {
+    fn cache_keeps_previous_value_of_key_whose_new_value_cannot_be_decoded() {
         let mut tree = tree();
         take(&mut tree, 5, &[("vip/a", 5), ("vip/b", 5)], Source::Any);
         let listing = [Key("vip/a", 6, "?"), Key("vip/b", 6, "v")];
@@ -465,7 +465,7 @@ mod tests {
     }
 
     #[test]
-    fn deleted_key_is_reported_at_listing_index() {
+    fn lookup_of_deleted_key_returns_no_value_and_the_index_of_the_latest_prefix_read() {
         let mut tree = tree();
         take(&mut tree, 5, &[("vip/a", 5)], Source::Leader);
         assert_eq!(tree.key("vip/b").1, None);
@@ -474,7 +474,7 @@ mod tests {
     }
 
     #[test]
-    fn older_listing_is_accepted_only_from_raft_leader() {
+    fn cache_accepts_response_with_lower_index_only_if_it_comes_from_raft_leader() {
         let mut tree = tree();
         take(&mut tree, 9, &[("vip/a", 9)], Source::Any);
         let old = [("vip/a", 5)];

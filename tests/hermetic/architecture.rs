@@ -365,7 +365,7 @@ fn vip_and_driver_modules_do_not_import_verdict() {
 /// The verdict code must not read the process-wide Consul or etcd wording, because its unit tests
 /// could not control that global.
 #[test]
-fn verdict_code_does_not_read_global_consul_or_etcd_terminology() {
+fn status_evaluation_code_does_not_use_the_global_setting_for_store_terminology() {
     for (path, text) in sources("src/status/verdict.rs src/status/verdict src/status/checks.rs") {
         let named = BTreeSet::from_iter(named_after(&text.replace("crate::", ""), "wording::"));
         let allowed: &[_] = match path.ends_with("verdict/facts.rs") {

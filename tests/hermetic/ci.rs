@@ -154,7 +154,7 @@ fn non_default_packages_contain_no_unit_tests() {
 }
 
 #[test]
-fn ci_gate_headings_name_existing_suites() {
+fn every_section_heading_in_ci_gate_file_is_an_existing_test_suite() {
     let suites = suites();
     let sources = suites.iter().map(|suite| source(suite).with_extension(""));
     let mut headings = BTreeSet::from_iter(sources.map(|source| format!("[{}]", source.display())));
@@ -177,7 +177,7 @@ fn github_workflow_and_contributing_guide_list_every_ci_job() {
 }
 
 #[test]
-fn ci_path_rules_are_reachable_and_name_existing_jobs() {
+fn every_rule_in_ci_paths_file_names_existing_jobs_and_is_not_shadowed_by_an_earlier_rule() {
     let (rows, parts) = (rows(".ci/paths"), parts());
     for (place, (path, named)) in rows.iter().enumerate() {
         let full = root().join(path);

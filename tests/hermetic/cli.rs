@@ -383,7 +383,7 @@ fn init_rejects_repeated_health_flag_and_daemon_flags() {
 }
 
 #[test]
-fn config_flag_names_election_config_files_outside_patroni_mode() {
+fn config_flag_is_an_alias_for_vip_manager_config_except_in_patroni_mode() {
     for (arguments, of_elector) in [
         (&["--config=a.yml", "--config", "b.yml"][..], 2),
         (&["status", "--config=a.yml"], 1),

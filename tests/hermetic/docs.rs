@@ -287,7 +287,7 @@ fn units_in_commands(text: &str) -> Vec<String> {
 }
 
 #[test]
-fn documented_systemctl_commands_name_applicable_units() {
+fn systemctl_commands_in_docs_use_the_right_systemd_unit_for_their_context() {
     let others = [
         "docs/monitoring",
         "packaging/vip-elector.8",

@@ -383,7 +383,7 @@ fn init_evaluates_keepalived_config_separately_for_each_host() {
 }
 
 #[test]
-fn init_and_join_print_only_notes_about_behaviour_changes() {
+fn init_and_join_omit_keepalived_import_notes_that_do_not_affect_behaviour() {
     let directory = directory_with(instance(
         "advert_int 1\ntrack_file { f }\ntrack_interface { eth9 }\nnotify_master /bin/true",
     ));

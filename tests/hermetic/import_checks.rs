@@ -55,7 +55,7 @@ fn import_reports_check_that_keepalived_ignored_because_it_was_defined_too_late(
 }
 
 #[test]
-fn simple_systemctl_check_becomes_health_unit_without_root() {
+fn import_converts_simple_systemctl_script_to_health_unit_option_that_needs_no_root() {
     for (script, option) in [
         (
             "/bin/systemctl --no-pager status nginx",
@@ -157,7 +157,7 @@ fn imported_track_process_passes_only_while_process_runs() {
 }
 
 #[test]
-fn import_warns_about_pgrep_that_matches_daemon_and_hook_that_stops_keepalived() {
+fn import_warns_if_hook_kills_keepalived_or_pgrep_check_would_match_vip_elector_itself() {
     let other = "\nvrrp_instance b {\nvirtual_ipaddress { 192.0.2.9 dev lo }\nnotify_fault \"pkill keepalived\"\n}";
     let file = checked_by("pgrep -f nginx").replace("instance a", "instance VI_nginx") + other;
     has(

@@ -104,7 +104,7 @@ fn shared_vip_config_is_written_once_and_never_overwritten() {
 }
 
 #[test]
-fn update_without_changes_prints_renewal_and_replacement_steps() {
+fn init_update_without_changes_explains_how_to_renew_certificates_or_replace_a_machine() {
     let directory = tempfile::tempdir().unwrap();
     run(directory.path(), THREE).unwrap();
     let printed = run(directory.path(), "init --update ca --output new").unwrap();
@@ -317,7 +317,7 @@ fn new_site_gets_2s_lock_delay_and_update_preserves_timings() {
 }
 
 #[test]
-fn new_certificates_are_valid_in_1970() {
+fn generated_certificates_are_valid_on_a_host_whose_clock_was_reset_to_1970() {
     let directory = tempfile::tempdir().unwrap();
     run(directory.path(), THREE).unwrap();
     let file = read_json(&directory.path().join("lb1.join"));

@@ -223,7 +223,7 @@ async fn failed_sends_are_counted() {
 }
 
 #[tokio::test]
-async fn inbox_stays_pending_after_socket_task_ends() {
+async fn receive_blocks_instead_of_failing_after_socket_task_has_ended() {
     let (_, mut mailbox, _, delivering) = Host::new().await.deliver();
     delivering.abort();
     assert!(delivering.await.unwrap_err().is_cancelled());
@@ -254,7 +254,7 @@ async fn socket_of_single_group_is_not_polled_while_idle() {
 }
 
 #[tokio::test]
-async fn idle_socket_repeats_heartbeats_of_group_added_later() {
+async fn heartbeats_are_resent_periodically_for_group_added_after_socket_task_started() {
     let (contact, mut standby, ..) = Host::new().await.deliver();
     let leader = Host::new().await;
     tokio::spawn(leader.post.clone().deliver());

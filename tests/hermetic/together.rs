@@ -258,7 +258,7 @@ async fn externally_removed_vip_is_restored_without_touching_others() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn removal_is_not_reported_while_one_vip_is_unreadable() {
+async fn group_is_not_reported_as_released_while_kernel_state_of_one_vip_cannot_be_read() {
     let mut group = Group::start();
     group.hold();
     group.wait_for_report(|report| report.held).await;

@@ -176,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn check_state_applies_immediately_if_agent_has_not_restarted() {
+    fn health_check_result_is_trusted_at_once_unless_consul_agent_may_have_restarted() {
         assert_eq!(verdicts("pcpspmp"), "PCPCPDP");
         assert_eq!(verdicts("p..s"), "PPPC");
         assert_eq!(verdicts("pips"), "PPPC");
@@ -191,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn check_that_agent_does_not_list_is_not_reported_as_failed_or_stale() {
+    fn health_check_not_listed_by_consul_agent_is_not_reported_as_failed_or_stale() {
         assert_eq!(verdicts("plllllc"), "PNNNNNC");
         assert_eq!(verdicts("cl"), "CN");
         assert_eq!(verdicts("pilsp"), "PPN?P");

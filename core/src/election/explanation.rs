@@ -121,7 +121,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn summary_of_refused_check_can_omit_check_output() {
+    fn session_error_caused_by_failing_health_check_can_be_shown_without_the_checks_output() {
         let refused = Cause::RefusedCheck {
             summary: "check 'db' is critical".into(),
             output: "secret".into(),

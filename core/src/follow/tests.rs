@@ -131,7 +131,7 @@ fn new_leader_waits_for_lock_delay_unless_lease_is_handed_over() {
 /// The old holder's lease is known to have lasted only until the confirmation that preceded the
 /// request. A lease that counted from the late reply could outlast a third host's wait.
 #[test]
-fn handed_over_lease_is_counted_from_last_store_read_before_the_request() {
+fn lease_taken_over_from_old_leader_starts_at_last_store_read_before_asking_for_it() {
     for broken in [None, Some(Rule::HandoverCountsFromEarlierConfirmation)] {
         let mut bench = Bench::new(Source::Key);
         let params = FollowerParams {
@@ -160,7 +160,7 @@ fn host_does_not_take_vip_if_local_patroni_responds_503_at_end_of_wait() {
 
 /// A starting Patroni briefly responds 503, and that may fall between two of this host's queries.
 #[test]
-fn wait_restarts_when_local_patroni_responds_again() {
+fn delay_before_taking_vip_restarts_when_local_patroni_becomes_reachable_again() {
     let mut bench = Bench::new(Source::Key);
     bench.run(3000, Some(OWN), None);
     bench.run(4000, Some(OWN), patroni_answer(200, true));
@@ -201,7 +201,7 @@ fn vip_follows_primary_role_while_leader_key_is_missing() {
 }
 
 #[test]
-fn stopped_patroni_loses_vip_when_key_expires_unless_paused() {
+fn host_with_stopped_patroni_loses_vip_when_leader_key_expires_unless_cluster_is_paused() {
     for is_paused in [false, true] {
         let mut bench = Bench::holder(Source::Key);
         bench.step(Event::Paused(is_paused));
@@ -213,7 +213,7 @@ fn stopped_patroni_loses_vip_when_key_expires_unless_paused() {
 }
 
 #[test]
-fn old_leader_hands_lease_to_one_requester_only_after_being_replaced() {
+fn replaced_leader_hands_its_lease_only_to_the_first_host_that_asks_after_replacement() {
     let mut bench = Bench::holder(Source::Key);
     bench.step(Event::HandoverRequested(requester(1)));
     bench.run(250, Some(OWN), patroni_answer(200, true));
@@ -264,7 +264,7 @@ fn lease_is_not_resumed_after_another_leader_was_seen() {
 }
 
 #[test]
-fn host_stopped_during_patroni_leader_change_stays_to_hand_over_its_lease() {
+fn shutdown_during_patroni_leader_change_waits_to_hand_lease_to_the_new_leader() {
     let mut bench = Bench::holder(Source::Key);
     bench.step(Event::Stop);
     assert_eq!(
@@ -327,7 +327,7 @@ fn hanging_patroni_gets_at_most_two_concurrent_reads() {
 /// A response may describe the moment just before it arrived, and another host may have extended
 /// its lease until that moment.
 #[test]
-fn wait_counts_from_arrival_of_late_response() {
+fn delay_before_taking_vip_starts_when_response_arrives_not_when_request_was_sent() {
     let mut bench = Bench::new(Source::Patroni);
     let (sent, seen) = (bench.now, Some(OWN));
     bench.now = bench.now + Duration::from_secs(1);

@@ -376,7 +376,7 @@ mod tests {
     }
 
     #[test]
-    fn up_to_three_sessions_need_no_more_renewals_than_one() {
+    fn pool_sends_same_number_of_renewal_requests_for_one_two_or_three_sessions() {
         let in_a_minute = |count| {
             let (mut pool, sessions) = pool_of(count);
             // Stagger the first renewals, because a process creates its sessions at different

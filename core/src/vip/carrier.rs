@@ -82,7 +82,7 @@ mod tests {
     }
 
     #[test]
-    fn zero_delay_tolerates_no_carrier_loss() {
+    fn carrier_loss_takes_effect_immediately_if_grace_period_is_zero() {
         let mut carrier = Carrier::new(Duration::ZERO);
         assert!(!carrier.seen(at(0), false));
         assert_eq!(carrier.deadline(at(0)), None);

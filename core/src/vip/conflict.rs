@@ -162,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn conflicting_probe_reply_is_logged_without_using_up_defence_rate_limit() {
+    fn conflict_found_by_probe_is_logged_without_rate_limiting_the_next_vip_announcement() {
         let start = Timestamp::from_boot(Duration::from_secs(100));
         let mut guard = AddressDefence::new(start);
         assert_eq!(guard.record_claim(start, true), Verdict::Ignore);
@@ -187,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn conflicting_host_is_gone_only_after_its_replies_stop() {
+    fn address_conflict_is_considered_over_only_when_other_host_stops_answering_probes() {
         assert_eq!(gone_at(|ms| ms <= 300_000), Some(309_600));
         assert_eq!(gone_at(|_| true), None);
         assert_eq!(gone_at(|ms| ms % 9000 == 0), None, "most frames are lost");

@@ -199,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn takeover_waits_if_group_host_or_every_vip_answers_the_probe() {
+    fn takeover_is_delayed_if_old_leader_may_be_the_machine_answering_vip_probes() {
         for (probe, of_old_and_new_process) in [
             ("---", [false, false]),
             ("ccc", [false, false]),
@@ -216,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn leader_adds_only_vips_probed_as_unused_once_a_duplicate_address_is_found() {
+    fn leader_that_finds_an_address_conflict_adds_only_vips_whose_probes_went_unanswered() {
         for (before_lock, requests, added) in [
             ("", "--?", "+++"),
             ("", "cs-", "+.+"),

@@ -279,7 +279,7 @@ mod tests {
     }
 
     #[test]
-    fn previous_vip_owner_is_assumed_to_be_group_host_until_rechecked() {
+    fn machine_already_found_with_vip_is_assumed_to_be_a_peer_unless_recheck_is_allowed() {
         assert_eq!(
             run_probe("pc", true, false),
             (vec![Reply::Host(MACHINE)], 1)

@@ -53,7 +53,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn standbys_probe_every_vip_within_four_probes_per_second() {
+    fn standbys_together_probe_every_vip_without_exceeding_four_probes_per_second() {
         for (addresses, standbys) in [(1, 1), (1, 3), (1, 12), (3, 2), (100, 2), (100, 9)] {
             let round = (ARP_SLOT * addresses * standbys).max(ROUND);
             let mut all = Vec::new();

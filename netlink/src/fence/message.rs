@@ -336,7 +336,7 @@ mod tests {
     }
 
     #[test]
-    fn attribute_comparison_ignores_extra_types_but_not_different_values() {
+    fn netlink_attribute_comparison_ignores_additional_attributes_but_not_changed_values() {
         let one = |attributes: &[Attribute]| {
             let mut bytes = Vec::new();
             attributes

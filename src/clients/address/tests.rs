@@ -186,7 +186,7 @@ fn sockets_left_by_previous_daemon_process_are_closed() {
 }
 
 #[test]
-fn connection_lists_of_earlier_leaders_are_discarded_once_new_leader_has_sent_two() {
+fn old_leaders_tcp_connections_are_forgotten_after_two_connection_lists_from_new_leader() {
     let mut address = away();
     receive_at(&mut address, at(0), list(1, 1, 1..2));
     receive_at(&mut address, at(1000), list(2, 1, 2..3));
@@ -219,7 +219,7 @@ fn connection_lists_of_three_latest_leaders_are_kept() {
 }
 
 #[test]
-fn clients_of_latest_leader_are_reset_first() {
+fn tcp_resets_go_to_connections_of_most_recent_leader_before_those_of_earlier_leaders() {
     let mut address = away();
     receive_at(&mut address, at(0), list(1, 1, 1..2));
     receive_at(&mut address, at(1000), list(2, 1, 2..3));

@@ -120,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn plain_strings_and_canonical_numbers_are_not_converted() {
+    fn unquoted_yaml_strings_and_ordinary_numbers_are_read_unchanged_by_vip_manager() {
         for plain in [
             "7",
             "-1",

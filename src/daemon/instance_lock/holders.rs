@@ -169,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn file_lock_is_ignored_if_its_holder_does_not_own_the_daemon_socket() {
+    fn daemon_ignores_file_lock_whose_holder_does_not_own_the_matching_unix_socket() {
         for (holder, socket) in [
             (7, 8),
             (-1, 8),

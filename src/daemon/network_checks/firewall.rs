@@ -128,7 +128,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn port_that_peer_could_not_reach_stays_reported_as_blocked_after_peer_leaves() {
+    fn firewall_warning_persists_after_the_host_that_detected_the_blocked_port_goes_away() {
         let report = |host: &str, passes| NetworkReport {
             service_port: Some(80),
             listens: true,

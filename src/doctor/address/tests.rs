@@ -417,7 +417,7 @@ fn duplicate_vip_on_another_interface_is_only_warning() {
 }
 
 #[test]
-fn unreadable_vip_facts_are_reported_as_unknown() {
+fn doctor_reports_unknown_when_it_cannot_read_the_hosts_network_state() {
     let unknown_owner = VipCopy {
         ours: None,
         ..assigned("eth0", true).remove(0)

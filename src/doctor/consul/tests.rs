@@ -247,7 +247,7 @@ fn each_consul_fault_is_reported_with_expected_severity() {
 }
 
 #[test]
-fn expiring_token_file_and_check_in_warning_state_are_accepted() {
+fn doctor_does_not_warn_about_expiring_token_read_from_file_or_check_in_warning_state() {
     let silent = ConsulFacts {
         token: Ok(Some(Token {
             expiration_time: Some("2027-01-01T00:00:00Z".to_owned()),
@@ -291,7 +291,7 @@ fn one_unreachable_endpoint_of_two_is_only_warning() {
 }
 
 #[test]
-fn missing_check_is_problem_if_acls_are_disabled() {
+fn doctor_reports_nonexistent_consul_health_check_as_problem_if_acls_are_disabled() {
     let facts = ConsulFacts {
         checks: checked(Ok(None)),
         lacks_daemons_token: true,
@@ -357,7 +357,7 @@ fn timeout_is_not_blamed_on_token() {
 }
 
 #[test]
-fn check_is_not_called_missing_while_token_is_unchecked() {
+fn doctor_does_not_report_missing_health_check_if_consul_is_unavailable_to_verify_token() {
     let with_token = |kind| ConsulFacts {
         token: Err(failure(kind, "failed")),
         checks: checked(Ok(None)),

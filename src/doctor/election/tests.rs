@@ -164,7 +164,7 @@ fn lock_and_host_name_faults_have_expected_severity() {
 }
 
 #[test]
-fn lock_with_voter_list_flags_is_recognised_as_lock() {
+fn doctor_accepts_lock_key_whose_consul_flags_contain_a_voter_list_number() {
     let flags = guard_flags(ListNumber(NonZero::new(7).expect("not zero")));
     let found = bad(&facts(Some((flags, "web2", Some("n2"))), &[]));
     assert_eq!(found, [], "{flags:x}");
@@ -228,7 +228,7 @@ fn drained_host_gets_advice_to_run_resume() {
 }
 
 #[test]
-fn leader_without_session_is_recognised_when_local_daemon_reports_it() {
+fn doctor_learns_current_leader_from_local_daemon_after_leaders_session_has_expired() {
     let vouching = GroupReport {
         leader: Some("web2".to_owned()),
         ..standby()
@@ -241,7 +241,7 @@ fn leader_without_session_is_recognised_when_local_daemon_reports_it() {
 }
 
 #[test]
-fn missing_machine_id_is_reported_if_peers_may_extend_the_lease() {
+fn doctor_reports_missing_machine_id_only_if_host_is_configured_to_vouch_for_leader() {
     let two = || facts(None, &[("web1", Some("n1")), ("web2", Some("n2"))]);
     assert_eq!(bad(&two()), []);
     let mut earlier = two();
@@ -265,7 +265,7 @@ fn missing_machine_id_is_reported_if_peers_may_extend_the_lease() {
 }
 
 #[test]
-fn unanswered_leader_heartbeats_are_detected_on_leader_and_standby() {
+fn doctor_detects_on_either_host_that_standby_does_not_answer_leaders_heartbeats() {
     let both = [("web1", Some("n1")), ("web2", Some("n2"))];
     let guarded = guard_flags(ListNumber(NonZero::new(7).expect("not zero")));
     let leader = |no_voters: Option<&str>| GroupReport {
@@ -388,7 +388,7 @@ fn group_is_not_considered_new_if_store_read_fails() {
 }
 
 #[test]
-fn remedy_names_setting_that_stops_host_from_extending_leaders_lease() {
+fn doctor_says_which_option_prevents_a_host_from_extending_the_leaders_lease() {
     let advice = |change: fn(&mut Candidate)| {
         let mut case = facts(None, &[("web1", Some("n1")), ("web2", Some("n2"))]);
         change(&mut case.entries().candidates[1]);

@@ -38,7 +38,7 @@ fn bad(facts: &HealthFacts) -> Vec<Bad> {
 }
 
 #[test]
-fn failed_health_check_is_problem_unless_daemon_reports_healthy() {
+fn health_check_that_fails_for_doctor_is_only_a_warning_if_it_passes_for_the_daemon() {
     let (ok, failed) = (Ok(()), Err("answered 503"));
     let (problem, warning) = (Level::Problem, Level::Warning);
     for (answer, daemon, expected) in [

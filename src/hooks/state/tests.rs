@@ -252,7 +252,7 @@ fn snapshot() -> Snapshot {
 }
 
 #[test]
-fn no_hook_runs_after_foreign_vip_is_found_until_next_leader_is_known() {
+fn leader_and_standby_hooks_are_suppressed_while_vip_added_by_another_program_is_present() {
     let address = [192, 0, 2, 7].into();
     let overtaken = Status {
         occupant: Some(Occupant {

@@ -282,7 +282,7 @@ mod tests {
     }
 
     #[test]
-    fn handover_is_incomplete_until_successor_records_its_peers_or_the_move() {
+    fn handover_is_complete_only_once_new_leader_has_written_its_voter_list_or_history_entry() {
         for (lists_voters, records_move, has_list, moved_to, is_open) in [
             (true, false, false, None, true),
             (true, false, true, None, false),

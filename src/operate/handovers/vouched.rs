@@ -52,7 +52,7 @@ mod tests {
     use crate::operate::group::local_only;
 
     #[test]
-    fn command_waits_for_peer_lease_support_only_if_a_suitable_peer_exists() {
+    fn command_waits_for_leader_to_have_a_voter_only_if_another_host_can_become_one() {
         let lacks_with = |leader: Option<&str>, role: HostRole, voters: &[&str]| {
             let host = |host: &str, role| HostView {
                 host: host.to_owned(),

@@ -505,7 +505,7 @@ mod tests {
     }
 
     #[test]
-    fn daemon_settings_use_only_daemons_environment() {
+    fn environment_variables_are_read_from_running_daemon_not_from_the_cli_process() {
         let settings = Settings {
             cli: cli::parse(typed(&["vip-elector", "status"])).unwrap(),
             daemon: Some((RunningDaemon::default(), startup(b"vip-elector\0"))),

@@ -429,7 +429,7 @@ async fn play(
 }
 
 #[tokio::test(start_paused = true)]
-async fn command_result_does_not_depend_on_number_of_groups_or_one_failed_read() {
+async fn operator_commands_tolerate_one_failed_store_read_with_any_number_of_groups() {
     let drain = OperatorCommand::Drain(Some("web1".to_owned()));
     let resume = OperatorCommand::Resume(Some("web1".to_owned()));
     let to = |host: &str| OperatorCommand::Switchover {
@@ -493,7 +493,7 @@ async fn drain_succeeds_if_store_fails_after_new_leader_was_seen() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn drain_fails_if_host_acquires_and_keeps_another_group_during_the_drain() {
+async fn drain_fails_if_host_becomes_leader_of_another_group_meanwhile_and_stays_leader() {
     let command = OperatorCommand::Drain(Some("web1".to_owned()));
     let (succeeded, _, _) = play(&config(3), &command, Daemons::GainOneGroup, Outage::Never).await;
     assert!(!succeeded);

@@ -78,7 +78,7 @@ fn draining_unknown_host_lists_known_hosts() {
 }
 
 #[test]
-fn healthy_leader_and_candidate_have_no_reason_for_being_unready() {
+fn readiness_check_passes_healthy_hosts_and_explains_why_drained_or_unknown_hosts_fail() {
     let view = seen("desk", usual());
     let why = |host| refuse::why_not_ready(&view, host);
     assert_eq!((why("web1"), why("web2")), (None, None));

@@ -47,7 +47,7 @@ fn health_check_output_is_printed_once_and_truncated() {
 }
 
 #[test]
-fn last_move_shows_check_output_after_host_has_recovered() {
+fn status_still_shows_health_check_output_that_caused_last_failover_after_host_recovers() {
     let last_move = after_failed_check().last_move;
     let text = shown(
         "web1",
@@ -127,7 +127,7 @@ fn missing_health_check_is_reported_only_if_no_host_in_group_has_one() {
 }
 
 #[test]
-fn concurrent_status_readers_each_use_consul_or_etcd_terms_of_their_own_store() {
+fn store_terminology_chosen_by_one_thread_does_not_affect_another_thread() {
     // Both entries use Consul's wording, because the choice also affects other tests in this
     // process.
     static STORES: [wording::Wording; 2] = [wording::CONSUL, wording::CONSUL];
@@ -141,7 +141,7 @@ fn concurrent_status_readers_each_use_consul_or_etcd_terms_of_their_own_store() 
 }
 
 #[test]
-fn host_without_reported_reason_gets_no_guessed_cause() {
+fn status_does_not_blame_health_check_when_host_has_not_said_why_it_cannot_lead() {
     let mut group = usual();
     group
         .entries

@@ -57,7 +57,7 @@ fn datagram_layout_matches_documentation() {
 /// `ProbeReport` needs a kind of its own, because early releases know only the kinds 1 to 4 and drop all
 /// others.
 #[test]
-fn asked_message_is_encoded_as_kind_7() {
+fn probe_report_datagram_is_encoded_with_message_type_7() {
     let probe_report = Datagram {
         message: Message::ProbeReport {
             group: GroupId(9),

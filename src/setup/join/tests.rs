@@ -41,7 +41,7 @@ fn join_file_from_old_release_installs_same_files() {
 }
 
 #[test]
-fn join_file_from_0_5_installs_same_files_with_and_without_etcd_member() {
+fn join_installs_same_files_as_version_0_5_did_whether_or_not_host_runs_etcd() {
     let samples = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/released/280bdfea/setup");
     for machine in ["lb1", "lb3"] {
         let join: JoinFile = read(&samples.join(format!("{machine}.join"))).unwrap();
@@ -93,7 +93,7 @@ fn join_file_from_0_7_installs_local_override_except_on_witness() {
 }
 
 #[test]
-fn join_file_from_0_8_installs_same_files_on_host_witness_and_added_host() {
+fn join_installs_same_files_as_version_0_8_did_for_every_kind_of_host() {
     let samples = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/released/d600da71/setup");
     for file in ["lb1.join", "arb.join", "later/lb3.join"] {
         let join: JoinFile = read(&samples.join(file)).unwrap();
@@ -104,7 +104,7 @@ fn join_file_from_0_8_installs_same_files_on_host_witness_and_added_host() {
 }
 
 #[tokio::test]
-async fn join_file_from_0_7_writes_same_tombstones_and_sequence_numbers() {
+async fn join_records_removed_vips_in_etcd_exactly_as_version_0_7_did() {
     let samples = Path::new(SAMPLES_OF_0_7);
     for (file, is_back) in [
         ("etcd-join-removed.json", false),

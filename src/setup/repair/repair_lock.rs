@@ -59,7 +59,7 @@ pub(super) async fn release(join: &JoinFile, etcd: &Etcd<'_>) {
 #[cfg(test)]
 mod tests {
     #[test]
-    fn repair_lock_key_matches_released_version() {
+    fn etcd_key_of_repair_lock_is_unchanged_since_version_0_5() {
         let sample = include_str!("../../../tests/released/280bdfea/etcd-repair.json");
         let sample: serde_json::Value = sample.parse().unwrap();
         assert_eq!(sample[0]["key"], super::KEY);

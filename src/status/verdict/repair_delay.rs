@@ -86,7 +86,7 @@ mod tests {
     use crate::status::verdict::State;
 
     #[test]
-    fn problem_counts_as_persistent_after_appearing_in_every_consecutive_check() {
+    fn problem_counts_as_persistent_after_being_reported_continuously_for_ten_seconds() {
         let mut symptoms = ProblemTimers::default();
         let samples = [
             (0, Kind::StoreQuorum),

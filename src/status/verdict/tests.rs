@@ -246,7 +246,7 @@ fn group_is_at_risk_when_no_peer_can_extend_leaders_lease() {
 }
 
 #[test]
-fn outdated_host_report_makes_verdict_unknown() {
+fn group_status_is_unknown_if_a_host_has_not_published_a_recent_report() {
     assert_eq!(
         after(|site| site.set_reported("b", "at", json!(900))).state,
         Ready
@@ -361,13 +361,13 @@ fn verdict_is_unknown_until_returning_standby_passes_network_checks() {
 }
 
 #[test]
-fn remedy_for_missing_third_host_is_to_switch_it_on() {
+fn status_advises_powering_on_third_host_when_it_is_missing() {
     let verdict = after(|site| site.stop("c"));
     assert!(verdict.reasons[0].remedy.starts_with("power on c,"));
 }
 
 #[test]
-fn remedy_is_to_start_daemon_when_missing_host_still_runs_its_store_server() {
+fn status_advises_starting_daemon_on_host_where_only_the_store_server_is_running() {
     let verdict = after(|site| {
         site.stop("c");
         site.servers.voters[2].name = "c".to_owned();
@@ -447,7 +447,7 @@ fn reason_codes_of_versions_0_7_and_0_8_are_unchanged() {
 }
 
 #[test]
-fn remedy_for_manually_added_vip_suggests_forced_failover_if_old_leader_is_awaited() {
+fn advice_on_manually_added_vip_includes_forced_failover_while_lost_leader_blocks_takeover() {
     for list in [None, Some(ListNumber(NonZero::<u32>::MIN))] {
         let mut verdict = evaluate(&VerdictFacts {
             election: Some(Election {
@@ -474,7 +474,7 @@ fn remedy_for_manually_added_vip_suggests_forced_failover_if_old_leader_is_await
 }
 
 #[test]
-fn leaderless_group_is_unknown_while_another_host_has_manually_added_vip() {
+fn status_is_unknown_if_group_has_no_leader_but_vip_was_added_manually_on_another_host() {
     let why = crate::status::reported::Statement::read("", &["foreign-address".to_owned()]);
     let verdict = evaluate(&VerdictFacts {
         election: Some(Election {

@@ -171,7 +171,7 @@ async fn unblocking_a_vip_waits_until_kernel_has_applied_the_change() {
 }
 
 #[tokio::test]
-async fn setting_fence_deadline_fails_if_kernel_stays_busy_beyond_lease_end() {
+async fn scheduling_vip_mute_times_out_if_kernel_does_not_answer_before_lease_ends() {
     let (kernel, fence) = open();
     kernel.set_busy(true);
     for _ in 0..2 {

@@ -163,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn predicted_refresh_time_matches_check_whether_address_lifetime_suffices() {
+    fn covered_until_and_is_met_by_agree_on_when_vip_lifetime_needs_refreshing() {
         let kinds: [fn(u64) -> Request; 2] =
             [|now| request(now, 790, true), |now| quiet(now, true)[0]];
         for request in kinds {

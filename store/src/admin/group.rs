@@ -194,7 +194,7 @@ mod tests {
     }
 
     #[test]
-    fn malformed_drain_or_candidate_entry_still_takes_effect() {
+    fn drain_and_candidate_keys_are_honoured_even_if_their_values_cannot_be_parsed() {
         let keys = vec![
             key("web/candidates/gone", "", None),
             key("web/candidates/odd", "?", Some("s")),

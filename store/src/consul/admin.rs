@@ -255,7 +255,7 @@ mod tests {
     use crate::admin::READ_SESSIONS;
 
     #[test]
-    fn read_sessions_constant_matches_acl_rule_format() {
+    fn hard_coded_acl_rule_for_reading_sessions_equals_the_generated_rule() {
         assert_eq!(READ_SESSIONS, Rule::read("session_prefix", "").to_string());
     }
 }

@@ -353,7 +353,7 @@ mod tests {
     }
 
     #[test]
-    fn bound_service_check_includes_namespace() {
+    fn session_request_includes_consul_namespace_for_service_checks() {
         let team = Tenancy {
             namespace: Some("team".to_owned()),
             partition: Some("west".to_owned()),

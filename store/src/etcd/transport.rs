@@ -493,7 +493,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn write_with_zero_timeout_keeps_preferred_member() {
+    async fn request_with_zero_timeout_does_not_make_client_switch_to_another_etcd_member() {
         let transport = three_members();
         let sent = transport.send(Deadline::within(Duration::ZERO), |_| {
             pending::<Result<(), Error>>()

@@ -137,13 +137,13 @@ fn late_move_is_inserted_in_chronological_order() {
 }
 
 #[test]
-fn session_adoption_is_recorded_only_if_leader_changed() {
+fn daemon_restart_that_reuses_its_session_is_added_to_history_only_if_leader_changed() {
     let adopted = [began(5, None, PreviousEnd::Adopted)];
     assert_eq!(after(&[("a", &adopted), ("b", &adopted)]), ["a>b ?"]);
 }
 
 #[test]
-fn history_shrinks_with_group_count_but_keeps_latest_move() {
+fn failover_history_keeps_fewer_entries_per_group_when_there_are_many_groups() {
     let mut history = History::default();
     for (second, host) in (1..80).zip(["a", "b"].iter().cycle()) {
         history.add(

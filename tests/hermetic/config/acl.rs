@@ -29,7 +29,7 @@ fn acl_policy_for_minimal_config_matches_snapshot() {
 }
 
 #[test]
-fn manual_lists_every_rule_that_go_tools_token_lacks() {
+fn manual_lists_every_consul_acl_rule_to_add_when_migrating_from_the_go_version() {
     let page = include_str!("../../../docs/vip-manager.md");
     let policy = policy(Host::minimal("").argument("--check-id=vip-http"));
     // A token made for the Go version of vip-elector can already write sessions and its group's

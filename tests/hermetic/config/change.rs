@@ -107,7 +107,7 @@ fn every_change_needing_restart_is_listed_with_reason() {
 }
 
 #[test]
-fn disabling_feature_is_reported_as_one_change() {
+fn config_diff_reports_a_disabled_feature_once_rather_than_each_of_its_settings() {
     let from = managed("vip-elector: {preempt: true}\n").good();
     let to =
         Host::minimal("trigger-value: node-a\nvip-elector: {peer-watch: off, lock-delay: 3s}\n")

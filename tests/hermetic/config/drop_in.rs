@@ -272,7 +272,7 @@ fn endpoint_list_and_comma_separated_string_are_equivalent() {
 }
 
 #[test]
-fn prefix_length_defaults_to_host_or_address_class() {
+fn missing_netmask_means_single_address_and_minus_one_means_classful_netmask() {
     for (address, netmask, prefix) in [
         ("192.168.0.9", "", 32),
         ("2001:db8::9", "", 128),

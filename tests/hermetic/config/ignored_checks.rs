@@ -142,7 +142,7 @@ fn repeated_health_flag_is_rejected_if_it_would_drop_a_check() {
 }
 
 #[test]
-fn repeated_health_flag_is_accepted_if_last_value_includes_earlier_ones() {
+fn repeating_a_health_check_flag_causes_a_warning_only_if_an_earlier_value_is_lost() {
     for arguments in [
         &["--health-port=1", "--health-port", "1"][..],
         &["--health-port=", "--health-port=1"],

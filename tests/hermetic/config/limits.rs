@@ -18,7 +18,7 @@ fn file_at_size_limit_is_read_and_larger_one_is_refused() {
 }
 
 #[test]
-fn size_limit_applies_to_every_named_file() {
+fn config_token_and_certificate_files_larger_than_4_mib_are_rejected() {
     let directory = directory_with(MINIMAL);
     let large = File::create(directory.path().join("large")).unwrap();
     large.set_len(LIMIT as u64 + 1).unwrap();

@@ -242,7 +242,7 @@ fn check_config_lists_skipped_files() {
 }
 
 #[test]
-fn doctor_reports_typo_once_and_checks_running_daemon() {
+fn doctor_still_inspects_running_daemon_when_its_config_file_has_a_typo() {
     // Only root can read a running daemon's flags from `/proc`.
     if !geteuid().is_root() {
         return;

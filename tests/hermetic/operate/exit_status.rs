@@ -7,7 +7,7 @@ use super::edited::run;
 use super::{code_and_output, config_dir, led, write};
 
 #[test]
-fn retire_ip_fails_only_if_unreadable_group_has_that_vip() {
+fn retiring_a_vip_ignores_store_read_errors_for_groups_that_do_not_have_that_vip() {
     for (vip_of_unreadable, expected) in [("192.0.2.1", 1), ("192.0.2.2", 0)] {
         let folder = config_dir(["vip/a"]);
         let text = format!("dcs-type: consul\ntrigger-key: vip/b\nip: {vip_of_unreadable}\n");
@@ -25,7 +25,7 @@ fn retire_ip_fails_only_if_unreadable_group_has_that_vip() {
 }
 
 #[test]
-fn follower_status_of_host_fails_only_if_patroni_has_no_leader() {
+fn in_patroni_mode_status_for_a_non_leader_host_exits_1_only_if_there_is_no_leader() {
     for (content, expected) in [(Content::default(), 1), (led(&["pg/leader"]), 0)] {
         let (consul, folder) = (Consul::with(content), config_dir([]));
         let url = &consul.url;
@@ -44,7 +44,7 @@ fn follower_status_of_host_fails_only_if_patroni_has_no_leader() {
 }
 
 #[test]
-fn drain_unless_last_is_refused_while_vip_manager_of_standby_is_stopped() {
+fn drain_with_unless_last_flag_is_refused_if_vip_manager_is_stopped_on_the_only_standby() {
     let stopped = json!({"state": "at-risk", "code": "no-vip-manager",
         "what": "vip-manager is stopped", "remedy": "start vip-manager"});
     for (reasons, is_refused) in [(json!([stopped]), true), (json!([]), false)] {

@@ -225,7 +225,7 @@ fn doctor_waits_once_for_unreachable_stores() {
 }
 
 #[test]
-fn switchover_prefers_exact_key_to_suffix_in_another_daemon() {
+fn switchover_picks_group_whose_name_matches_exactly_over_one_that_matches_by_suffix() {
     let keys = ["mail", "svc/mail"];
     let (consul, directory) = (Consul::with(led(&keys)), config_dir([]));
     let (url, directory) = (&consul.url, directory.path());

@@ -105,7 +105,7 @@ fn assert_covered(consul: &Consul, is_covered: bool) {
 }
 
 #[test]
-fn commands_cover_dead_daemon_until_its_file_is_removed() {
+fn status_drain_and_resume_include_crashed_daemon_until_its_config_file_is_removed() {
     on_own_host(|consul| {
         // A file whose daemon has never run may be a spare.
         assert_covered(consul, false);
@@ -128,7 +128,7 @@ fn commands_cover_dead_daemon_until_its_file_is_removed() {
 }
 
 #[test]
-fn commands_cover_stopped_service_until_it_is_disabled() {
+fn status_drain_and_resume_include_stopped_systemd_service_unless_it_is_disabled() {
     on_own_host(|consul| {
         // The lock file of a trial run must not count on a host with systemd.
         drop(start("b"));
@@ -140,7 +140,7 @@ fn commands_cover_stopped_service_until_it_is_disabled() {
 }
 
 #[test]
-fn stopped_service_without_known_file_fails_drain_and_resume() {
+fn drain_and_resume_fail_if_config_file_of_a_stopped_service_cannot_be_found() {
     on_own_host(|consul| {
         install_systemd("vip-elector@other.service", "enabled");
         for words in [&["resume"][..], &["drain", "--unless-last"]] {
@@ -153,7 +153,7 @@ fn stopped_service_without_known_file_fails_drain_and_resume() {
 }
 
 #[test]
-fn commands_cover_config_directory_of_stopped_main_service() {
+fn status_drain_and_resume_include_groups_in_config_dir_of_stopped_but_enabled_service() {
     on_own_host(|consul| {
         let groups = format!("{FILES}/groups");
         fs::create_dir(&groups).unwrap();

@@ -201,7 +201,7 @@ async fn handover_notification_reaches_only_its_own_group() {
 }
 
 #[tokio::test]
-async fn newest_heartbeat_is_delivered_before_query_about_leader() {
+async fn group_receives_latest_heartbeat_before_a_peers_query_whether_leader_is_alive() {
     let Host { contact, post, .. } = Host::new().await;
     // In a process with many groups, only a few receive each request. Group 13 is one of those
     // chosen for this one.
@@ -230,7 +230,7 @@ async fn newest_heartbeat_is_delivered_before_query_about_leader() {
 }
 
 #[tokio::test]
-async fn queries_about_leader_wake_only_a_few_groups_in_rotation() {
+async fn peer_queries_whether_leader_is_alive_are_spread_round_robin_over_a_few_groups() {
     let Host { contact, post, .. } = Host::new().await;
     let interval = Duration::from_secs(60);
     let listens_to = Some(heartbeat(1).leader);
@@ -262,7 +262,7 @@ async fn queries_about_leader_wake_only_a_few_groups_in_rotation() {
 }
 
 #[tokio::test]
-async fn groups_of_large_process_are_not_woken_for_every_heartbeat() {
+async fn daemon_with_many_groups_does_not_deliver_every_heartbeat_to_each_group() {
     let Host { contact, post, .. } = Host::new().await;
     let interval = Duration::from_secs(60);
     let mut few = post.open_shared(&contact.secret, interval, GroupId(1));
@@ -289,7 +289,7 @@ async fn groups_of_large_process_are_not_woken_for_every_heartbeat() {
 }
 
 #[tokio::test]
-async fn group_of_large_process_is_notified_when_leader_heartbeats_stop() {
+async fn group_is_notified_when_leaders_heartbeats_stop_in_daemon_with_many_groups() {
     let Host { contact, post, .. } = Host::new().await;
     let interval = Duration::from_millis(50);
     let mut crowd = post.open_sparse(&contact.secret, interval, GroupId(1));

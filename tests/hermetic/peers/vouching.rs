@@ -86,7 +86,7 @@ async fn lease_promises_of_groups_sharing_a_secret_are_sent_in_one_datagram() {
 }
 
 #[tokio::test]
-async fn socket_task_answers_lease_requests_for_group_until_group_takes_over_again() {
+async fn socket_task_answers_lease_extension_requests_on_behalf_of_group_only_while_delegated() {
     let interval = Duration::from_secs(60);
     let Host { contact, post, .. } = Host::new().await;
     let mut voter = post.open_shared(&contact.secret, interval, GroupId(1));

@@ -88,7 +88,7 @@ fn summary_metrics_aggregate_all_groups() {
 }
 
 #[test]
-fn address_answers_metric_is_exported_only_when_known() {
+fn vip_reachability_metric_is_omitted_while_reachability_is_unknown() {
     let name = "vip_elector_address_answers{group=\"a\"}";
     for (answers, expected, sum) in [
         (None, None, 0),

@@ -223,7 +223,7 @@ fn report_shows_remaining_lock_delay() {
 }
 
 #[test]
-fn wait_for_lost_leader_counts_down_and_suggests_failover() {
+fn status_shows_remaining_wait_and_suggests_forced_failover_after_leader_is_lost() {
     let mut group = super::group("k", true);
     then(&mut group, |status| {
         status.phase = Phase::Standby;

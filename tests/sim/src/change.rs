@@ -236,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn etcd_mark_abandoned_fails_if_trigger_key_was_rewritten() {
+    fn marking_etcd_lock_as_abandoned_fails_if_another_writer_changed_the_key_meanwhile() {
         for is_written_since in [false, true] {
             let (mut store, session) = server(StoreKind::Etcd);
             let voters = VotersChange::Missing;

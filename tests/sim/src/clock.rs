@@ -73,7 +73,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn drifting_clock_converts_reading_back_to_earliest_real_time() {
+    fn drifting_clock_computes_the_real_time_at_which_it_first_shows_a_given_value() {
         for drift in [-5_000, -1, 0, 1, 5_000] {
             let clock = Clock::new(Duration::from_millis(7), Duration::from_secs(3), drift);
             for millis in [3_000, 3_001, 14_203, 163_000] {

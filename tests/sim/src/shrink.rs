@@ -55,7 +55,7 @@ mod tests {
     use crate::world::RunOptions;
 
     #[test]
-    fn shrunk_schedule_needs_every_remaining_fault_to_fail() {
+    fn removing_any_fault_from_a_minimised_schedule_makes_the_violation_disappear() {
         let options = RunOptions::breaking(Rule::LeaseWithinLockDelay);
         let (whole, shrunk) = (0..)
             .find_map(|seed| Some((Schedule::draw(seed), shrink(seed, options)?)))

@@ -30,7 +30,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_time_status_events_are_cleared_at_next_step_and_counters_are_kept() {
+    fn handover_target_is_reported_in_status_only_once_but_counters_persist() {
         let mut notes = StatusNotes {
             overwritten: 1,
             handed_to: Some("web2".into()),

@@ -111,7 +111,7 @@ fn election_stops_without_creating_session_if_key_is_not_a_lock() {
 }
 
 #[test]
-fn overwritten_lock_is_marked_abandoned_after_holder_is_gone() {
+fn standby_marks_lock_as_abandoned_when_key_is_overwritten_and_leaders_session_is_gone() {
     let mut bench = Bench::standby(LeaseParams::managed(D, T));
     bench.answer_read(held(6, "theirs"));
     bench.answer(Kind::Watch, Ok(Answer::Lock(not_a_lock(9))));
@@ -522,7 +522,7 @@ fn leader_releases_lock_when_it_can_no_longer_hold_the_vip() {
 /// This host started after the key was overwritten, and so has never seen the lock flag. It
 /// recognises the key as a lock only if a candidate's session held it.
 #[test]
-fn overwritten_key_is_recognised_as_lock_if_candidate_holds_it() {
+fn overwritten_lock_key_is_still_treated_as_a_lock_if_a_group_hosts_session_held_it() {
     for (holder, is_lock) in [("of web2", true), ("of somebody", false)] {
         let mut bench = Bench::with(takeover::options(), takeover::others());
         let mut key = overwritten(9);

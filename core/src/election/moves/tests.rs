@@ -70,7 +70,7 @@ fn host_preempts_only_if_its_configured_and_current_priority_are_both_higher() {
 }
 
 #[test]
-fn preemption_backs_off_only_if_leader_may_refuse_it() {
+fn preemption_requests_back_off_only_if_leader_is_allowed_to_refuse_them() {
     for (leader_may_refuse, expected) in [(true, [1, 11, 31, 71]), (false, [1, 11, 21, 31])] {
         let group = Standing {
             leader_may_refuse,
@@ -83,7 +83,7 @@ fn preemption_backs_off_only_if_leader_may_refuse_it() {
 }
 
 #[test]
-fn host_does_not_preempt_if_vip_was_or_is_unreachable() {
+fn host_does_not_preempt_leader_if_vip_has_been_unreachable_on_either_of_them() {
     let status = Status {
         step_down_reason: Some(StepDownReason::Unanswered("web2".to_owned())),
         ..Status::default()
@@ -142,7 +142,7 @@ fn rebalancing_moves_groups_in_small_batches_without_repeats() {
 }
 
 #[test]
-fn rebalancing_skips_groups_just_moved_or_led_elsewhere_or_preferring_this_host() {
+fn rebalancing_moves_no_group_that_just_moved_or_that_this_host_should_not_give_away() {
     let mut moved_here = forty(OWN, &[(OWN, 0), ("web2", 0)]);
     moved_here
         .iter_mut()

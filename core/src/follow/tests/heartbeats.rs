@@ -96,7 +96,7 @@ fn vip_holder_survives_store_outage_as_long_as_peer_promises_not_to_take_over() 
 }
 
 #[test]
-fn new_leader_waits_until_lease_that_it_granted_to_peer_has_expired() {
+fn new_leader_does_not_take_vip_until_its_promise_to_the_previous_holder_has_expired() {
     for (silence, short_for, wait) in [(0, 48, 19_750), (20_000, 48, 1000), (20_000, 0, 4000)] {
         let mut bench = Bench::of_pair();
         bench.receive(Claim::Lease, 0, short_for);
@@ -163,7 +163,7 @@ fn late_peer_acknowledgement_does_not_extend_short_lease() {
 }
 
 #[test]
-fn last_holder_regains_vip_without_leader_key_once_peer_reports_having_no_lease() {
+fn last_vip_holder_in_paused_cluster_takes_vip_back_once_peer_confirms_not_holding_it() {
     let mut bench = Bench::with_short_lease();
     bench.step(Event::Paused(true));
     bench.run(5000, None, None);
@@ -174,7 +174,7 @@ fn last_holder_regains_vip_without_leader_key_once_peer_reports_having_no_lease(
 }
 
 #[test]
-fn sole_primary_keeps_vip_without_store_unless_paused() {
+fn primary_without_replicas_keeps_vip_in_store_outage_unless_patroni_is_paused() {
     for is_paused in [false, true] {
         let mut bench = Bench::with_short_lease();
         bench.list(Vec::new());
@@ -191,7 +191,7 @@ fn sole_primary_keeps_vip_without_store_unless_paused() {
 }
 
 #[test]
-fn peer_report_of_no_lease_does_not_shorten_wait_if_it_comes_from_another_process() {
+fn peers_pending_claim_to_vip_cannot_be_withdrawn_by_a_different_process_on_that_peer() {
     let (pending, idle, idle_of_another) = (
         (1 << 100, Claim::Pending),
         ((1 << 100) + 1, IDLE),
@@ -222,7 +222,7 @@ fn peer_report_of_no_lease_does_not_shorten_wait_if_it_comes_from_another_proces
 }
 
 #[test]
-fn failsafe_primary_keeps_vip_while_peer_patroni_responds_503() {
+fn primary_in_patroni_failsafe_mode_keeps_vip_while_other_member_denies_being_leader() {
     // The first case meets all conditions for keeping the VIP. Each other case violates one.
     for case in [
         "all is so",

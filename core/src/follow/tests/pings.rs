@@ -39,12 +39,12 @@ impl Bench {
 }
 
 #[test]
-fn one_unanswered_ping_ends_wait_if_vip_never_replied() {
+fn new_leader_takes_vip_after_one_unanswered_ping_if_no_earlier_ping_was_answered() {
     assert_eq!(Bench::about_to_ping().silent_pings(), Some(1));
 }
 
 #[test]
-fn wait_needs_eight_consecutive_unanswered_pings_after_reply() {
+fn vip_that_answered_a_ping_is_taken_only_after_eight_unanswered_pings_in_a_row() {
     let mut bench = Bench::about_to_ping();
     for is_taken in [true, false, false, true] {
         bench.ping(is_taken);
@@ -56,7 +56,7 @@ fn wait_needs_eight_consecutive_unanswered_pings_after_reply() {
 /// A replica's wait restarts whenever the replica lags, while the host that answered the ping still
 /// has the VIP.
 #[test]
-fn ping_reply_is_remembered_when_wait_restarts() {
+fn host_remembers_that_vip_answered_a_ping_when_its_takeover_delay_restarts() {
     let mut bench = Bench::about_to_ping();
     bench.ping(true);
     bench.run(250, Some(Seen::Other(None)), patroni_answer(503, false));

@@ -85,7 +85,7 @@ fn stale_reads_alone_grant_no_lease() {
 }
 
 #[test]
-fn lease_handover_is_ignored_without_prior_consistent_read() {
+fn standby_ignores_lease_offered_by_old_leader_if_it_has_only_had_stale_store_reads() {
     let mut bench = Bench::standby();
     bench.serve(3, 10, |is_stale| is_stale.then_some(OWN));
     bench.step(Event::HandedOver(1));
@@ -124,7 +124,7 @@ fn slower_store_gets_fewer_consistent_reads() {
 }
 
 #[test]
-fn wait_survives_lost_read_on_slow_store() {
+fn new_leader_takes_vip_even_if_every_third_read_from_a_slow_store_fails() {
     let (mut bench, reads) = (Bench::standby(), Cell::new(0_u32));
     bench.serve(3, 500, |_| Some(Seen::Other(None)));
     bench.serve(12, 500, |_| {
@@ -154,7 +154,7 @@ fn wait_restarts_if_gap_between_reads_is_long_enough_to_hide_a_restore() {
 }
 
 #[test]
-fn wait_for_vip_is_not_completed_by_read_sent_before_the_wait_ended() {
+fn host_takes_vip_only_on_a_store_read_sent_after_the_takeover_delay_ended() {
     for broken in [None, Some(Rule::WaitEndsWithLaterConfirmation)] {
         let params = FollowerParams {
             source: Source::Key,

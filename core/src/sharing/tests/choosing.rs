@@ -76,7 +76,7 @@ fn session_count_stays_bounded_while_groups_switch_sessions() {
 /// Some groups move more often than others, which first spreads the groups over many small
 /// sessions.
 #[test]
-fn small_sessions_are_consolidated_when_all_groups_move() {
+fn groups_spread_over_many_sessions_converge_on_a_few_as_they_change_sessions() {
     let mut process = Process::start();
     for moved in (1..10).map(|tenths| tenths * GROUPS / 10) {
         (0..moved).rev().for_each(|group| process.change(group));

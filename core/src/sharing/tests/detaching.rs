@@ -31,13 +31,13 @@ fn session_is_destroyed_once_if_both_groups_leave_together() {
 }
 
 #[test]
-fn leaving_group_destroys_shared_session_when_safety_rule_is_disabled() {
+fn disabling_isolation_between_groups_lets_one_group_destroy_their_shared_session() {
     let mut bench = Bench::sharing(&[A, B], "s1").breaking(Rule::OneGroupEndsNoOther);
     bench.by_request(A, destroy("s1"), Ok(Answer::Done));
 }
 
 #[test]
-fn group_leaves_shared_session_without_request_when_safety_rule_is_disabled() {
+fn disabling_detach_confirmation_lets_group_leave_shared_session_without_telling_store() {
     let mut bench = Bench::sharing(&[A, B], "s1").breaking(Rule::DetachIsConfirmed);
     assert_eq!(bench.at_once(A, destroy("s1")), Ok(Answer::Done));
 }
@@ -45,7 +45,7 @@ fn group_leaves_shared_session_without_request_when_safety_rule_is_disabled() {
 /// Each case is an earlier change, its result, and whether that result lets the group leave the
 /// shared session without a further request.
 #[test]
-fn group_leaves_shared_session_without_extra_request_after_clean_release() {
+fn leaving_shared_session_needs_no_store_request_after_lock_was_cleanly_released() {
     let successor = || crate::election::call::Successor {
         session: id("t1"),
         value: "other".to_owned(),
@@ -93,7 +93,7 @@ fn group_leaves_shared_session_without_extra_request_after_clean_release() {
 }
 
 #[test]
-fn group_still_detaches_from_shared_session_if_its_release_was_cancelled() {
+fn leaving_shared_session_needs_a_store_request_if_lock_release_was_cancelled() {
     let mut bench = Bench::sharing(&[A, B], "s1");
     let ticket = bench.submit(A, release("s1"));
     let batch = bench.only();
@@ -145,7 +145,7 @@ fn failed_detach_is_retried_after_one_second() {
 }
 
 #[test]
-fn detach_completes_even_if_call_is_abandoned() {
+fn group_finishes_leaving_shared_session_even_if_caller_stops_waiting() {
     let mut bench = Bench::sharing(&[A, B], "s1");
     let ticket = bench.submit(A, destroy("s1"));
     bench.sharing.forget(ticket);
@@ -155,7 +155,7 @@ fn detach_completes_even_if_call_is_abandoned() {
 }
 
 #[test]
-fn repeated_destroy_call_starts_only_one_detach() {
+fn asking_twice_to_leave_shared_session_sends_the_store_requests_only_once() {
     let mut bench = Bench::sharing(&[A, B], "s1");
     let first = bench.submit(A, destroy("s1"));
     bench.sharing.forget(first);
@@ -163,7 +163,7 @@ fn repeated_destroy_call_starts_only_one_detach() {
 }
 
 #[test]
-fn denied_detach_is_retried_without_deleting_candidate_entry() {
+fn group_retries_leaving_shared_session_without_deregistering_if_permission_is_denied() {
     let mut bench = Bench::sharing(&[A, B], "s1");
     let ticket = bench.submit(A, destroy("s1"));
     for registered in [true, false] {
@@ -188,7 +188,7 @@ fn denied_detach_is_retried_without_deleting_candidate_entry() {
 }
 
 #[test]
-fn group_detaches_from_shared_session_when_it_ends() {
+fn stopped_group_leaves_the_session_that_it_shares_with_other_groups() {
     let mut bench = Bench::sharing(&[A, B], "s1");
     bench.submit(A, Call::Read);
     bench.submit(
@@ -207,7 +207,7 @@ fn group_detaches_from_shared_session_when_it_ends() {
 }
 
 #[test]
-fn failed_detach_continues_after_group_has_ended() {
+fn failed_attempt_to_leave_shared_session_is_retried_after_group_has_stopped() {
     let mut bench = Bench::sharing(&[A, B], "s1");
     bench.submit(A, destroy("s1"));
     let batch = bench.only();
@@ -230,7 +230,7 @@ fn unshared_session_of_ended_group_is_left_to_expire() {
 /// The store may apply a request so late that a session which the group has left holds the group's
 /// lock or candidate entry again.
 #[test]
-fn group_detaches_again_if_session_that_it_left_still_holds_its_keys() {
+fn group_removes_its_keys_from_its_former_session_again_if_a_late_write_put_them_back() {
     let held = || lock(Some("s1"), 8);
     let mut bench = Bench::sharing(&[A, B], "s1");
     bench.leaves(A, "s1", MISSING);
@@ -265,7 +265,7 @@ fn group_detaches_again_if_session_that_it_left_still_holds_its_keys() {
 }
 
 #[test]
-fn new_group_detaches_from_shared_session_that_holds_its_lock() {
+fn newly_started_group_frees_its_lock_if_another_local_groups_session_holds_it() {
     let held = || lock(Some("s1"), 8);
     let mut bench = Bench::sharing(&[A], "s1");
     bench.enter(B, ONE, &PreviousSession::Nothing);
@@ -359,7 +359,7 @@ fn memory_stays_bounded_while_groups_start_and_end() {
 }
 
 #[test]
-fn group_needs_no_detach_request_after_deregistering_and_seeing_lock_free() {
+fn leaving_shared_session_needs_no_store_request_once_deregistered_and_lock_is_seen_free() {
     let done = |change| (Call::Change(change), Ok(Answer::Done));
     let withdraw = || done(Change::UnregisterCandidate(id("s")));
     let free = || (Call::Read, shown(LockState::Released { index: 7 }));
@@ -394,7 +394,7 @@ fn group_needs_no_detach_request_after_deregistering_and_seeing_lock_free() {
 }
 
 #[test]
-fn group_still_detaches_if_its_last_read_predates_its_deregistration() {
+fn leaving_shared_session_needs_a_store_request_if_lock_was_not_read_after_deregistering() {
     let mut bench = Bench::sharing(&[A, B], "s");
     bench.submit(A, Call::Read);
     let read = bench.only();
@@ -407,7 +407,7 @@ fn group_still_detaches_if_its_last_read_predates_its_deregistration() {
 }
 
 #[test]
-fn detach_bumps_lock_index_only_if_acquire_may_be_in_flight() {
+fn leaving_shared_session_bumps_lock_index_only_to_invalidate_a_possibly_pending_acquire() {
     let bumps = |mut bench: Bench| {
         let read = bench.only();
         bench.done(&read, vec![shown(LockState::Released { index: 7 })]);

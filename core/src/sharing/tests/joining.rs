@@ -107,7 +107,7 @@ fn leftover_session_is_not_destroyed_if_another_group_adopts_it() {
 }
 
 #[test]
-fn group_ending_before_lookup_still_detaches_from_old_session() {
+fn group_stopped_right_after_startup_still_leaves_session_of_previous_process() {
     let (name, session) = ("old".to_owned(), id("s0"));
     for before in [
         PreviousSession::Leftover {
@@ -149,7 +149,7 @@ fn session_not_found_in_store_is_removed_from_pool() {
 }
 
 #[test]
-fn session_found_by_name_is_not_shared() {
+fn existing_session_that_one_group_looked_up_by_name_is_not_given_to_other_groups() {
     let mut bench = Bench::of(&[A, B]);
     let named = Call::FindSession {
         name: "p-0".to_owned(),
@@ -211,7 +211,7 @@ fn restored_session_that_holds_lock_is_destroyed_again() {
 }
 
 #[test]
-fn restored_session_that_holds_candidate_entry_is_destroyed_again() {
+fn destroyed_session_can_be_destroyed_again_if_snapshot_restore_brings_it_back() {
     let mut bench = Bench::sharing(&[A], "s1");
     bench.by_request(A, destroy("s1"), Ok(Answer::Done));
     bench.by_request(A, create(), created("s2"));
@@ -221,7 +221,7 @@ fn restored_session_that_holds_candidate_entry_is_destroyed_again() {
 }
 
 #[test]
-fn shared_consul_service_reports_whether_any_group_leads() {
+fn daemons_consul_service_is_marked_as_leader_while_host_leads_at_least_one_group() {
     let register = |leads| Call::RegisterLivenessCheck { leads };
     let done = || Ok(Answer::Done);
     let mut bench = Bench::of(&[A, B]);
@@ -266,7 +266,7 @@ fn liveness_check_requests_are_sent_sequentially_in_order() {
 }
 
 #[test]
-fn recent_liveness_refresh_is_reused_by_other_groups() {
+fn liveness_check_is_not_refreshed_again_if_another_group_just_refreshed_it() {
     let register = |leads| Call::RegisterLivenessCheck { leads };
     let mut bench = Bench::of(&[A, B]);
     bench.by_request(A, register(false), Ok(Answer::Done));
@@ -284,7 +284,7 @@ fn recent_liveness_refresh_is_reused_by_other_groups() {
 }
 
 #[test]
-fn session_refused_for_failing_check_is_briefly_cached_for_groups_with_same_settings() {
+fn session_creation_error_from_failing_check_is_briefly_reused_for_similar_groups() {
     for kind in [FailureKind::CheckMissing, FailureKind::CheckCritical] {
         let mut bench = Bench::default();
         for (group, class) in [(A, ONE), (B, ONE), (C, TWO)] {

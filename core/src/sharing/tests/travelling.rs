@@ -18,7 +18,7 @@ fn simultaneous_reads_are_batched_into_one_request() {
 }
 
 #[test]
-fn read_in_flight_does_not_serve_later_calls() {
+fn new_read_does_not_reuse_the_response_to_a_read_already_in_flight() {
     let mut bench = Bench::of(&[A, B]);
     let first = bench.submit(A, Call::Read);
     let batch = bench.only();
@@ -73,7 +73,7 @@ fn queued_reads_are_sent_when_earlier_read_completes() {
 }
 
 #[test]
-fn repeated_call_is_not_blocked_by_overdue_requests() {
+fn retry_is_sent_even_if_earlier_attempts_are_still_unanswered() {
     let mut bench = Bench::sharing(&[A, B], "s0");
     for call in [Call::Read, renew("s0")] {
         let mut sent = Vec::new();
@@ -230,7 +230,7 @@ fn each_group_gets_own_result_from_batched_changes() {
 }
 
 #[test]
-fn abandoned_call_is_not_sent() {
+fn request_cancelled_while_queued_is_not_sent_to_store() {
     let mut bench = Bench::of(&[A, B]);
     for call in [
         Call::Read,
@@ -413,7 +413,7 @@ fn recent_session_renewal_is_reused_by_other_groups() {
 }
 
 #[test]
-fn lock_release_skips_the_queue_without_overtaking_its_own_groups_writes() {
+fn lock_release_overtakes_queued_writes_of_other_groups_but_not_of_its_own() {
     let groups: Vec<_> = (1..=1000).map(LocalGroupId).collect();
     let mut bench = Bench::sharing(&groups, "s");
     for group in groups[1..].iter().rev() {

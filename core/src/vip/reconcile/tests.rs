@@ -143,7 +143,7 @@ fn long_vip_lifetime_is_not_refreshed_on_every_lease_extension() {
 }
 
 #[test]
-fn vip_stays_up_until_end_of_long_lease_when_nftables_fence_works() {
+fn vip_stays_up_until_lease_ends_if_nftables_can_block_it_at_that_moment() {
     for (lock_delay, lacks_fence) in [(2500, false), (3000, false), (10_000, false), (3000, true)] {
         let mut world = World::new();
         world.lacks_fence = lacks_fence;
@@ -168,7 +168,7 @@ fn vip_stays_up_until_end_of_long_lease_when_nftables_fence_works() {
 /// The VIP's lifetime should cover about the lock-delay minus the margin and the kernel's lateness
 /// of 1.3 s, although lifetimes are whole seconds and timers fire late.
 #[test]
-fn vip_lifetime_gets_a_last_refresh_as_late_as_expiring_lease_allows() {
+fn vip_lifetime_is_refreshed_at_the_last_safe_moment_before_lease_expires() {
     for late in [0, 1, 40] {
         for (lock_delay, last_refresh) in [(3000, 570), (10_000, 7500)] {
             let mut world = World::new();
@@ -187,7 +187,7 @@ fn vip_lifetime_gets_a_last_refresh_as_late_as_expiring_lease_allows() {
 }
 
 #[test]
-fn last_refresh_of_vip_lifetime_before_lease_ends_happens_only_once() {
+fn repeated_reconciling_near_lease_expiry_refreshes_vip_lifetime_only_once() {
     let mut world = World::new();
     world.hold(strict());
     world.steps.clear();
@@ -479,7 +479,7 @@ fn vip_is_not_added_if_another_machine_answers_the_probe() {
 }
 
 #[test]
-fn kernel_state_is_reread_after_removing_vip_and_not_before_first_add() {
+fn adding_vip_uses_cached_kernel_state_but_removing_it_triggers_a_reread() {
     let mut world = World::new();
     world.settle();
     world.reads = 0;
@@ -554,7 +554,7 @@ fn vip_made_permanent_gets_limited_lifetime_again_immediately() {
 }
 
 #[test]
-fn vip_made_permanent_is_removed_near_end_of_lease() {
+fn vip_whose_lifetime_another_program_set_to_forever_is_removed_when_lease_nears_expiry() {
     let mut world = World::new();
     let lease = world.hold(strict());
     world.advance(lease.last_refresh().since(world.now) + ms(200));
@@ -570,7 +570,7 @@ fn vip_made_permanent_is_removed_near_end_of_lease() {
 }
 
 #[test]
-fn vip_made_permanent_is_removed_if_host_has_no_lease() {
+fn non_leader_removes_vip_whose_lifetime_another_program_set_to_forever() {
     for target in [VipTarget::Absent, VipTarget::Kept] {
         let mut world = World::new();
         world.desired = DesiredVipState::first(target);
@@ -582,7 +582,7 @@ fn vip_made_permanent_is_removed_if_host_has_no_lease() {
 }
 
 #[test]
-fn misplaced_vip_is_removed_and_added_again() {
+fn vip_with_wrong_prefix_or_position_on_interface_is_removed_and_added_again() {
     let mut world = World::new();
     let lease = world.hold(strict());
     world.steps.clear();
@@ -606,7 +606,7 @@ fn misplaced_vip_is_removed_and_added_again() {
 
 /// The rate limit must never leave the VIP removed, however often another program misplaces it.
 #[test]
-fn rate_limit_never_leaves_misplaced_vip_removed() {
+fn rate_limit_never_stops_vip_repair_between_removing_and_adding_it_again() {
     let mut world = World::new();
     world.hold(strict());
     for _ in 0..20 {
@@ -619,7 +619,7 @@ fn rate_limit_never_leaves_misplaced_vip_removed() {
 }
 
 #[test]
-fn misplaced_vip_is_not_moved_if_foreign_copy_exists() {
+fn vip_with_wrong_prefix_or_position_is_left_alone_if_another_program_also_added_it() {
     let mut world = World::new();
     world.hold(strict());
     world.steps.clear();

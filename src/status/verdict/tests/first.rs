@@ -78,7 +78,7 @@ fn verdict_names_next_migration_step_while_keepalived_holds_vip() {
 }
 
 #[test]
-fn verdict_lists_machines_not_yet_set_up_when_all_other_hosts_can_lead() {
+fn status_during_initial_setup_lists_the_machines_that_still_need_installing() {
     let verdict = before_first(without(&["a", "b"]), None);
     let message = verdict.reasons[0].to_string();
     assert!(
@@ -103,7 +103,7 @@ fn verdict_lists_machines_not_yet_set_up_when_all_other_hosts_can_lead() {
 }
 
 #[test]
-fn remedy_suggests_join_for_down_machine_that_never_ran_group() {
+fn status_suggests_running_join_on_unreachable_machine_that_was_never_set_up() {
     let mut site = without(&["c"]);
     site.servers.voters[2].is_up = Some(false);
     let verdict = site.verdict_on(&PRIVATE_ETCD, site.servers.clone().into());
@@ -115,7 +115,7 @@ fn remedy_suggests_join_for_down_machine_that_never_ran_group() {
 }
 
 #[test]
-fn retire_is_not_suggested_for_private_etcd_member() {
+fn status_does_not_suggest_removing_a_host_that_runs_one_of_the_sites_etcd_servers() {
     let (known, unknown) = (Ok(without(&[]).servers.into()), Err(String::new()));
     let facts = |servers| VerdictFacts {
         servers: Some(servers),

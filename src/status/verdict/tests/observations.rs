@@ -38,7 +38,7 @@ fn without_leader(fields: &Value, unfit: &BTreeMap<String, Statement>) -> Verdic
 }
 
 #[test]
-fn group_waiting_for_lost_leader_is_down_when_vip_does_not_respond() {
+fn status_is_down_if_leader_is_lost_and_no_host_answers_on_the_vip() {
     let silent = json!({"address": "192.0.2.10", "is-one-of-several": false, "since": ""});
     let (new, lasting) = (json!([]), json!(["no-standby"]));
     for (answered_by, unanswered, lasting, state) in [
@@ -68,7 +68,7 @@ fn group_waiting_for_lost_leader_is_down_when_vip_does_not_respond() {
 }
 
 #[test]
-fn leaderless_group_is_unknown_while_a_machine_has_the_vip() {
+fn status_is_unknown_rather_than_down_if_there_is_no_leader_but_a_machine_has_the_vip() {
     let risk = AtRisk.because(Kind::Certificate, "it expires", "renew it");
     let with = |field: &str| json!({field: "a machine", "lock-delay-left-ms": 900, "host-report": {"reasons": [risk]}});
     let state = |field, codes: &[&str]| {
@@ -84,7 +84,7 @@ fn leaderless_group_is_unknown_while_a_machine_has_the_vip() {
 }
 
 #[test]
-fn verdict_is_unknown_if_leader_may_lack_vip() {
+fn group_status_is_unknown_if_leader_cannot_confirm_that_it_has_the_vip() {
     let unseen = Unknown.because(Kind::NoAddress, "it is not seen there", "see vip-manager");
     let verdict = after(|site| {
         (
@@ -96,7 +96,7 @@ fn verdict_is_unknown_if_leader_may_lack_vip() {
 }
 
 #[test]
-fn denied_permission_gets_advice_at_once_but_timeout_does_not() {
+fn status_suggests_fix_immediately_for_missing_permission_but_postpones_it_for_timeout() {
     let daemon = daemon(&json!({"host-report": {"lasting": []}}));
     let reason = |servers: Result<StoreHealth, String>| {
         let facts = VerdictFacts {

@@ -72,7 +72,7 @@ fn status_command_reports_slow_server_after_daemon_confirms_it() {
 }
 
 #[test]
-fn down_machine_is_listed_before_its_symptoms() {
+fn status_lists_stopped_etcd_server_first_and_resulting_closed_port_second() {
     let mut site = Site::sound();
     site.keys.remove("voters");
     site.stop("c");
@@ -85,7 +85,7 @@ fn down_machine_is_listed_before_its_symptoms() {
 }
 
 #[test]
-fn remedy_never_suggests_switching_on_running_machine() {
+fn status_does_not_advise_powering_on_a_machine_that_is_known_to_be_up() {
     let remedy_text = verdict(switch_c_off).reasons.remove(0).remedy;
     assert_eq!(
         remedy_text,
@@ -199,7 +199,7 @@ fn verdict_is_unknown_if_store_shows_lock_but_cannot_commit() {
 }
 
 #[test]
-fn last_running_machine_reports_down_servers_before_its_own_network_problems() {
+fn status_on_last_running_machine_lists_store_outage_above_local_network_problems() {
     let health = health(|health| {
         health.servers.voters.reverse();
         for server in &mut health.servers.voters {
@@ -224,14 +224,14 @@ fn last_running_machine_reports_down_servers_before_its_own_network_problems() {
 }
 
 #[test]
-fn status_command_reports_slow_server_that_daemon_found_unreachable() {
+fn server_that_answers_cli_slowly_is_reported_as_slow_even_if_daemon_thinks_it_is_down() {
     let observed = health(|health| health.slow = names("sc"));
     let daemon = ServerFaults::of(&health(switch_c_off), None);
     assert_eq!(ServerFaults::of(&observed, Some(&daemon)).slow, ["sc"]);
 }
 
 #[test]
-fn link_probes_of_daemons_take_precedence_over_etcd_report() {
+fn daemons_port_probes_override_etcds_own_view_of_connectivity_between_its_servers() {
     for (from_a, from_c, etcd_reports_down, state, advice) in [
         ("open", "open", true, Ready, ""),
         ("open", "", true, Ready, ""),
@@ -285,7 +285,7 @@ fn remedy_for_leaderless_local_server_mentions_neither_doctor_nor_disk() {
 }
 
 #[test]
-fn link_is_broken_despite_open_port_if_both_servers_report_it() {
+fn group_is_at_risk_if_two_etcd_servers_report_being_disconnected_despite_open_ports() {
     let mut site = Site::sound();
     site.set_reported("a", "links", json!({"sb": "open", "sc": "open"}));
     let observed = health(|health| health.disconnected = names("sa sc"));

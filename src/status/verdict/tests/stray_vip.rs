@@ -29,6 +29,6 @@ fn report_of_leftover_vip_expires_for_host_that_cannot_lead() {
 }
 
 #[test]
-fn report_of_leftover_vip_is_ignored_once_that_host_becomes_leader() {
+fn warning_about_leftover_vip_on_a_host_is_dropped_when_the_host_becomes_leader() {
     assert_eq!(verdict("a", true, 990).state, Ready);
 }

@@ -69,7 +69,7 @@ fn unsupported_version_on_any_host_puts_group_at_risk() {
 }
 
 #[test]
-fn supported_or_malformed_version_does_not_put_group_at_risk() {
+fn status_is_unaffected_if_peer_reports_supported_or_unparsable_software_version() {
     let versions = json!([
         "0.8.0",
         "0.10.0",

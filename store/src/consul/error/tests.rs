@@ -207,7 +207,7 @@ fn rollback_is_classified_by_most_informative_error() {
 
 /// A key whose name contains one of Consul's phrases must not change what a rollback means.
 #[test]
-fn key_name_does_not_affect_rollback_classification() {
+fn transaction_failure_is_classified_correctly_when_key_name_resembles_a_consul_error() {
     let reasons =
         [r#"failed index check for key "due to lock delay", current modify index 19 != 3"#];
     let request = request(Operation::Transact, "do it");
@@ -216,7 +216,7 @@ fn key_name_does_not_affect_rollback_classification() {
 }
 
 #[test]
-fn error_messages_contain_action_response_and_advice() {
+fn error_message_says_what_failed_what_consul_answered_and_how_to_fix_it() {
     let message = |operation, activity: &str, status, body: &str| {
         let status = StatusCode::from_u16(status).unwrap();
         classify(

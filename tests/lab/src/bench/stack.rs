@@ -281,7 +281,7 @@ mod tests {
     }
 
     #[test]
-    fn title_and_possible_faults_depend_on_store() {
+    fn benchmark_label_and_supported_fault_types_differ_between_consul_and_etcd() {
         let programs = programs("");
         assert_eq!(Stack::Ours.title(Store::Consul), "ours");
         assert_eq!(Stack::Ours.title(Store::Etcd), "ours-etcd");

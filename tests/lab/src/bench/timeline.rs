@@ -343,7 +343,7 @@ mod tests {
     }
 
     #[test]
-    fn overlap_is_drawn_fully_and_long_outage_as_one_block() {
+    fn timeline_extends_to_end_of_split_brain_and_draws_long_outage_as_one_block() {
         let long = Run {
             takeover: Some(3_000.0),
             overlap: 9_000.0,

@@ -218,7 +218,7 @@ mod tests {
     }
 
     #[test]
-    fn scripts_start_at_zero_and_are_sorted() {
+    fn steps_of_every_fault_script_are_in_time_order_starting_at_time_zero() {
         for kind in Kind::ALL {
             let script = kind.script();
             assert_eq!(script[0].0, 0, "{kind}");

@@ -138,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn impossible_fault_is_reported_and_not_counted() {
+    fn fault_that_could_not_be_injected_is_reported_but_excluded_from_statistics() {
         let mut record = round(&[(Kind::ClockSteps, false), (Kind::Kill, false)], 10, 0);
         record.faults[0].impossible = Some("no library".to_owned());
         let rows = tally(&[record]);

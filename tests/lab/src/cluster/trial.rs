@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn failure_is_retried_only_if_machine_stalled() {
+    fn failed_test_is_retried_only_if_the_test_machine_froze_during_the_run() {
         let (stalled, plain) = (|| failure(Some(450), true), || failure(None, true));
         assert_eq!(result_after([]), (Ok(()), 1));
         assert_eq!(result_after([stalled(), stalled()]), (Ok(()), 3));
@@ -149,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn test_still_fails_after_machine_stall_if_failure_persists_or_is_split_brain() {
+    fn test_machine_freeze_does_not_excuse_split_brain_or_failure_on_every_retry() {
         let failed = Err("it moved\nthe machine stood still for 450 ms".to_owned());
         assert_eq!(
             result_after([failure(Some(450), false)]),

@@ -245,7 +245,7 @@ mod tests {
     }
 
     #[test]
-    fn simultaneous_removal_and_addition_do_not_overlap() {
+    fn vip_moving_between_hosts_at_the_same_instant_does_not_count_as_split_brain() {
         let clock = Clock(Instant::now());
         let tenures = [
             clock.span("web1", 0, Some(100)),
@@ -285,7 +285,7 @@ mod tests {
     }
 
     #[test]
-    fn gap_is_longest_time_without_holder_including_window_edges() {
+    fn longest_gap_without_vip_includes_gaps_at_start_and_end_of_measured_period() {
         let clock = Clock(Instant::now());
         let tenures = [
             clock.span("a", 40, Some(200)),

@@ -212,7 +212,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn import_warning_about_weights_permits_only_the_documented_keepalived_difference() {
+    fn leader_may_differ_from_keepalived_after_check_failure_only_if_import_warned_of_weights() {
         let rank = |priority| Rank {
             priority,
             state: None,

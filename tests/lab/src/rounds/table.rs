@@ -74,7 +74,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn table_marks_paired_and_impossible_faults() {
+    fn table_marks_faults_only_seen_with_other_faults_and_faults_that_could_not_be_injected() {
         let cost = |times, outage: u64, alone| Cost {
             times,
             longest: Some(Duration::from_millis(outage)),

@@ -70,7 +70,7 @@ mod tests {
     }
 
     #[test]
-    fn suite_runs_exact_names_from_its_own_section() {
+    fn suite_selects_only_tests_named_exactly_in_its_section_of_the_test_list() {
         let list = "# Why.\n[netlink/tests/netns]\none_more\n\n[tests/netns]\r\n# Why.\ntwo \n\none\n[tests/etcd]\nother\n";
         assert_eq!(selected(list, "tests/netns").unwrap(), ["one", "two"]);
         assert_eq!(selected(list, "netlink/tests/netns").unwrap(), ["one_more"]);
@@ -78,7 +78,7 @@ mod tests {
     }
 
     #[test]
-    fn all_unrunnable_names_are_reported_together() {
+    fn test_list_error_names_every_listed_test_that_cannot_be_run() {
         let problems = selected("[suite]\none\non\nheavy\nlacking\n", "suite").unwrap_err();
         let expected = [
             "on: no test has this name; correct the list",

@@ -53,7 +53,7 @@ mod tests {
     }
 
     #[test]
-    fn failure_contains_only_test_output_and_message() {
+    fn only_captured_output_and_error_message_are_extracted_from_log_of_failed_test() {
         for (said, message, told) in [
             ("", "it is wrong", "it is wrong"),
             ("one\ntwo\n", "three\nfour", "one\ntwo\nthree\nfour"),

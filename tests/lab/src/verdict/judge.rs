@@ -173,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn outage_must_not_exceed_shortest_predicted_failover_time() {
+    fn measured_outage_must_not_exceed_the_failover_time_that_any_host_predicted() {
         let promised =
             predicted_time(&[5000, 900].map(|time| says("ready", Some(time), None))).unwrap();
         for (outage, is_served, is_kept) in

@@ -257,7 +257,7 @@ mod tests {
     }
 
     #[test]
-    fn predicted_failover_time_does_not_apply_to_earlier_outage() {
+    fn outage_that_ended_before_a_failover_time_was_predicted_does_not_violate_the_prediction() {
         assert_eq!(broken(&record(&["ready"], 1000..9000)), "");
         assert_eq!(
             broken(&record(&["ready"], 24_000..28_000)),
@@ -289,7 +289,7 @@ mod tests {
     }
 
     #[test]
-    fn healthy_site_must_report_ready_before_power_failure() {
+    fn status_other_than_ready_on_healthy_site_is_a_false_alarm_until_power_is_cut() {
         let mut sound = record(&["ready"], 26_000..27_000);
         sound.is_sound = true;
         sound.late.push(says("at-risk", 28_000));
@@ -315,7 +315,7 @@ mod tests {
     }
 
     #[test]
-    fn check_output_yields_predicted_failover_time() {
+    fn predicted_failover_time_is_parsed_from_output_of_status_check_command() {
         for (time, expected) in [("2.3 s", 2300), ("900 ms; a note", 900)] {
             let verdict = read_check(Some(0), &format!("READY: vip/vip: served within {time}"));
             assert_eq!(verdict.unwrap().within_ms, Some(expected));

@@ -232,7 +232,7 @@ mod tests {
     }
 
     #[test]
-    fn host_chosen_for_power_failure_is_running_and_usually_the_worst_to_lose() {
+    fn test_plans_usually_power_off_the_running_host_whose_loss_does_most_harm() {
         let plans = plans(1);
         assert!(
             plans

@@ -47,7 +47,7 @@ fn invariant_check_fails_when_two_hosts_have_the_vip() {
 }
 
 #[test]
-fn invariant_check_fails_when_vip_outlives_lease_of_one_lock_delay() {
+fn checker_fails_if_host_keeps_vip_longer_than_lock_delay_after_confirming_its_lock() {
     let invariants = confirmed([3 * SECOND; 2]);
     let hosts = [up(10 * SECOND), off()];
     let check = |now| invariants.check(now, &hosts, CountedViolations::All);
@@ -57,7 +57,7 @@ fn invariant_check_fails_when_vip_outlives_lease_of_one_lock_delay() {
 }
 
 #[test]
-fn invariant_check_tolerates_late_vip_expiry_of_dead_daemon_with_short_lock_delay() {
+fn checker_allows_dead_daemons_vip_to_linger_only_if_configured_lock_delay_is_short() {
     let dead = Seen {
         running_since: None,
         ..up(10 * SECOND)
@@ -76,7 +76,7 @@ fn invariant_check_tolerates_late_vip_expiry_of_dead_daemon_with_short_lock_dela
 }
 
 #[test]
-fn invariant_check_rejects_late_vip_expiry_if_daemons_death_ended_its_session() {
+fn checker_rejects_split_brain_caused_by_store_expiring_dead_daemons_session_too_soon() {
     let (lock_delay, gone) = (2 * SECOND, 10 * SECOND + SECOND / 10);
     let now = 10 * SECOND + lock_delay + SECOND;
     let dead = Seen {
@@ -102,7 +102,7 @@ fn invariant_check_rejects_late_vip_expiry_if_daemons_death_ended_its_session() 
 }
 
 #[test]
-fn invariant_check_tolerates_split_brain_if_key_deletion_hid_leaders_lock_delay() {
+fn checker_allows_split_brain_if_key_deletion_left_new_leader_unaware_of_longer_lock_delay() {
     let mut invariants = confirmed([10 * SECOND, 3 * SECOND]);
     let younger = |told| Seen {
         known_lock_delay: told,
@@ -164,7 +164,7 @@ fn invariant_check_tolerates_split_brain_after_undetectable_restore() {
 }
 
 #[test]
-fn invariant_check_tolerates_split_brain_after_data_loss_if_peers_extended_lease() {
+fn checker_allows_split_brain_if_store_data_loss_left_new_leader_unaware_of_old_leader() {
     let lost = 11 * SECOND;
     let check = |now, knew| {
         let mut invariants = confirmed([3 * SECOND; 2]);
@@ -189,7 +189,7 @@ fn invariant_check_tolerates_split_brain_after_data_loss_if_peers_extended_lease
 }
 
 #[test]
-fn invariant_check_tolerates_split_brain_if_leader_missed_index_reuse_or_list_deletion() {
+fn checker_allows_split_brain_right_after_store_reuses_an_index_or_voter_list_is_deleted() {
     let check = |happen: fn(&mut Invariants, Duration), at: u32, now: u32| {
         let mut invariants = confirmed([3 * SECOND; 2]);
         happen(&mut invariants, at * SECOND);

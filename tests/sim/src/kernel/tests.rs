@@ -65,7 +65,7 @@ fn simulated_kernel_rejects_duplicate_add_and_recreates_expired_vip_on_refresh()
 }
 
 #[test]
-fn expired_vip_answers_again_while_nftables_fence_is_removed() {
+fn vip_with_expired_lease_is_reachable_as_long_as_nftables_rules_are_missing() {
     let mut kernel = leased(15);
     take(&mut kernel, 0, ADD).unwrap();
     assert!(answers(&kernel, 2_919) && !answers(&kernel, 2_920));
@@ -85,7 +85,7 @@ fn expired_vip_answers_again_while_nftables_fence_is_removed() {
 }
 
 #[test]
-fn removed_fence_is_not_recorded_as_hazard_if_vip_expires_within_lease() {
+fn missing_nftables_rules_are_harmless_if_kernel_removes_vip_before_lease_ends() {
     let mut kernel = leased(0);
     take(&mut kernel, 0, ADD).unwrap();
     kernel.fence.remove();

@@ -51,7 +51,7 @@ fn destroy(name: &str) -> Command {
 }
 
 #[test]
-fn lock_delay_starts_when_each_server_applies_session_end() {
+fn each_server_counts_lock_delay_from_when_it_learns_that_the_session_was_destroyed() {
     let mut early = held(D);
     let mut late = early.clone();
     early.apply(SECOND, &destroy("a")).unwrap();
@@ -106,7 +106,7 @@ fn restore_clears_running_lock_delays() {
 }
 
 #[test]
-fn simulated_store_index_resets_on_data_loss_and_exceeds_snapshot_after_restore() {
+fn data_loss_resets_store_index_and_restore_raises_it_above_the_snapshots_index() {
     let (mut store, snapshot) = (held(D), held(D));
     store.apply(SECOND, &Command::LoseData).unwrap();
     assert_eq!(store, Store::new());
@@ -169,7 +169,7 @@ fn session_expires_between_one_and_two_ttls() {
 }
 
 #[test]
-fn session_renewal_depends_only_on_local_server_state() {
+fn lagging_server_still_renews_session_that_an_up_to_date_server_has_destroyed() {
     let behind = held(D);
     let mut ahead = behind.clone();
     ahead.apply(SECOND, &destroy("a")).unwrap();

@@ -40,7 +40,7 @@ fn short_patroni_mode_sweep_finds_no_overlapping_leases() {
 }
 
 #[test]
-fn digest_is_repeatable_and_depends_on_behaviour() {
+fn hash_of_simulation_run_is_deterministic_and_changes_with_seeds_or_election_rules() {
     let digest = |seeds, broken| {
         let options = world::RunOptions {
             broken,

@@ -108,7 +108,7 @@ fn assert_stays_right(schedule: &Schedule) -> Vec<Tally> {
 
 /// A voter withdraws only with several groups and a short lease, and no random schedule has both.
 #[test]
-fn standby_withdraws_before_stopping_if_leaders_short_lease_depends_on_it() {
+fn standby_resigns_as_voter_before_shutdown_if_leader_relies_on_it_to_keep_the_vip() {
     let stop = |whom| Fault::Stop { whom };
     let (whom, record) = (Target::Leader, Record::Kept);
     let faults = [

@@ -95,7 +95,7 @@ fn healthy_leader_loses_vip_if_fence_renewal_depends_on_blocked_vip_task() {
 }
 
 #[test]
-fn healthy_leader_loses_vip_if_vip_task_acts_on_stale_desired_state() {
+fn simulation_detects_vip_loss_when_vip_task_is_made_to_act_on_outdated_instructions() {
     assert_address_lost_without(KernelRule::NewestOrder);
 }
 

@@ -81,7 +81,7 @@ fn documented_scenarios_occur_and_violate_no_invariant() {
 }
 
 #[test]
-fn simulation_finds_expected_violation_when_any_scenario_rule_is_disabled() {
+fn disabling_each_election_rule_under_test_makes_simulation_report_the_expected_violation() {
     for store in STORES {
         let of_election = NOTICED_AS.map(|(rule, kind)| (RunOptions::breaking(rule), kind));
         let hides_copy = RunOptions {

@@ -87,7 +87,7 @@ fn random_schedules_cause_no_split_brain() {
 }
 
 #[test]
-fn at_least_quarter_of_schedules_use_timing_written_by_init() {
+fn at_least_a_quarter_of_random_simulations_use_the_default_timeouts_of_the_init_command() {
     let times = [2_000, 150, 4_000].map(|millis| Some(Duration::from_millis(millis)));
     let has_them = |host: &HostPlan| [host.direct, host.peer_interval, host.liveness_ttl] == times;
     for store in [StoreKind::Consul, StoreKind::Etcd] {

@@ -49,7 +49,7 @@ fn vip_change_never_takes_address_used_by_another_server() {
 }
 
 #[test]
-fn reverting_vip_change_causes_address_conflict_if_old_records_are_not_cleared() {
+fn simulation_detects_ip_conflict_if_leader_does_not_clear_store_record_of_removed_vip() {
     for store in STORES {
         let (rule, kind) = (
             ModelRule::RecordIsTakenBack,

@@ -171,7 +171,7 @@ mod tests {
     use crate::election::machine::tests::fixtures::*;
 
     #[test]
-    fn standby_stays_marked_as_partitioned_when_heartbeats_arrive() {
+    fn incoming_heartbeat_does_not_clear_a_standbys_network_isolation_flag() {
         let mut connectivity = Connectivity::new(at(0));
         connectivity.set_isolated(true, false);
         assert!(!connectivity.is_cut_off());
@@ -181,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn unanswered_standby_probes_again_until_neighbour_replies() {
+    fn standby_keeps_probing_its_neighbours_until_one_replies() {
         let mut connectivity = Connectivity::new(at(0));
         connectivity.record_neighbours(at(0), Neighbours::NoReplies, false);
         assert_eq!(connectivity.standby_deadline(false, false), Some(at(1000)));

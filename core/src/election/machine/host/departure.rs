@@ -72,7 +72,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn stopping_group_waits_for_its_turn_when_process_runs_several_groups() {
+    fn groups_in_one_process_each_need_a_concurrency_permit_to_shut_down() {
         let mut departure = Departure::default();
         assert!(departure.take_permit(&Pacing::SINGLE, false).is_some());
         assert!(departure.take_permit(&Pacing::SEVERAL, true).is_some());

@@ -214,7 +214,7 @@ mod tests {
     }
 
     #[test]
-    fn vip_counts_as_unused_after_probes_go_unanswered_for_one_failover_time() {
+    fn vip_is_considered_unused_once_probes_go_unanswered_for_as_long_as_a_failover_takes() {
         let mut wait = FirstLeader::default();
         probe(&mut wait, 0, None);
         probe(&mut wait, 12_000, None);

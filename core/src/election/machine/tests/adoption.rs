@@ -55,7 +55,7 @@ fn previous_session_is_left_alone_if_it_is_missing_or_does_not_match() {
 }
 
 #[test]
-fn vip_is_removed_during_adoption_unless_kernel_enforces_lease() {
+fn restarted_daemon_removes_leftover_vip_unless_kernel_would_expire_it_in_time() {
     for lease_params in [
         LeaseParams::managed(ms(1000), T),
         LeaseParams::managed(D, T).without_kernel_lease(),
@@ -124,7 +124,7 @@ fn session_state_is_saved_at_creation_release_and_destruction() {
 }
 
 #[test]
-fn stopping_leader_destroys_session_instead_of_releasing_if_state_file_is_unwritable() {
+fn leader_destroys_its_session_on_shutdown_if_state_file_is_unwritable() {
     let mut bench = Bench::leader(LeaseParams::managed(D, T));
     bench.remembers = false;
     bench.step(Event::Stop);

@@ -58,7 +58,7 @@ fn after(leader: Option<&[u8]>, others: &[Host], lock: LockRead) -> Bench {
 }
 
 #[test]
-fn host_with_different_vips_lets_others_acquire_first() {
+fn host_with_mismatched_vip_config_lets_other_hosts_try_for_the_lock_first() {
     type Case<'a> = (Option<&'a [u8]>, &'a [Host<'a>], bool);
     let cases: [Case; 9] = [
         (Some(&[9]), &[("web3", &[9])], true),
@@ -87,7 +87,7 @@ fn host_with_different_vips_lets_others_acquire_first() {
 }
 
 #[test]
-fn host_with_different_vips_acquires_once_others_are_gone() {
+fn host_with_mismatched_vip_config_acquires_lock_once_no_other_candidate_is_left() {
     let mut bench = after(Some(&[9]), &[("web3", &[9])], released(9));
     let mismatch = bench.machine.status().mismatch.unwrap();
     assert_eq!(
@@ -100,7 +100,7 @@ fn host_with_different_vips_acquires_once_others_are_gone() {
 }
 
 #[test]
-fn standby_with_different_vips_frees_dead_leaders_lock_for_other_hosts() {
+fn standby_with_mismatched_vip_config_frees_dead_leaders_lock_instead_of_taking_it() {
     let mut bench = after(None, &[], left(9, "web2", Some(NUMBER)));
     let mut read = group(10, &[("web3", &[9])]);
     read.voters = listing(7, NUMBER, &[("web2", 2), ("web1", 1)], D).voters;

@@ -89,7 +89,7 @@ fn leader_warned_of_quorum_loss_keeps_vip_without_store_for_limited_time() {
 }
 
 #[test]
-fn leader_without_peers_or_quorum_warning_loses_vip_in_store_outage() {
+fn leader_without_peers_loses_vip_in_an_unannounced_store_outage() {
     let mut site = Site::with_support();
     site.run(ms(4_000), &[]);
     assert_eq!(site.list, None);
@@ -109,7 +109,7 @@ fn leader_cannot_rely_on_itself_as_sole_voter_until_store_accepts_that_list() {
 }
 
 #[test]
-fn quorum_warning_is_deleted_once_leader_no_longer_depends_on_stopping_host() {
+fn leader_deletes_warning_of_store_quorum_loss_once_it_has_adjusted_its_voter_list() {
     let mut site = Site::with_support();
     site.warn();
     site.run(ms(1_000), &[2]);
@@ -122,7 +122,7 @@ fn quorum_warning_is_deleted_once_leader_no_longer_depends_on_stopping_host() {
 }
 
 #[test]
-fn leader_stops_being_its_own_sole_voter_if_store_keeps_quorum() {
+fn leader_ends_preparation_for_store_outage_if_announced_quorum_loss_does_not_happen() {
     let mut site = Site::alone();
     site.run(ms(30_000), &[]);
     assert_eq!(site.list, None);
@@ -138,7 +138,7 @@ fn leader_stops_extending_its_own_lease_once_it_tries_to_add_another_voter() {
 }
 
 #[test]
-fn leader_that_is_its_own_sole_voter_survives_session_loss_while_healthy() {
+fn healthy_leader_warned_of_store_quorum_loss_keeps_leading_after_its_session_ends() {
     let Site {
         mut bench,
         index,

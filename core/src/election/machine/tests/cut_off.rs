@@ -115,7 +115,7 @@ fn connected_standby_deposes_partitioned_leader_that_sent_no_heartbeats() {
 }
 
 #[test]
-fn partitioned_leader_with_unreachable_vip_is_deposed_despite_heartbeats() {
+fn standby_evicts_leader_that_sends_heartbeats_but_answers_no_probe_of_host_or_vip() {
     let mut bench = standby(true);
     assert!(!deposes(&mut bench, true, Neighbours::Others));
     let (leader, found) = (
@@ -170,7 +170,7 @@ fn partitioned_host_deletes_its_candidate_entry_even_if_writing_it_timed_out() {
 }
 
 #[test]
-fn isolated_standby_reports_itself_partitioned_even_while_heartbeats_arrive() {
+fn standby_status_shows_network_isolation_even_if_leaders_heartbeats_still_arrive() {
     let mut bench = standby(false);
     bench.step(isolation(true));
     assert!(!bench.machine.status().cut_off, "that leader may be dead");
@@ -183,7 +183,7 @@ fn isolated_standby_reports_itself_partitioned_even_while_heartbeats_arrive() {
 }
 
 #[test]
-fn standby_stays_partitioned_despite_heartbeats_while_no_neighbour_replies() {
+fn standby_considers_itself_cut_off_while_no_neighbour_answers_its_probes() {
     // Without a third machine to probe, this host cannot tell whether its own network port or the
     // leader's is dead.
     for (found, stays) in [(Neighbours::NoReplies, true), (Neighbours::Alone, false)] {

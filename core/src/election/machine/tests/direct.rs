@@ -53,7 +53,7 @@ fn short_lock_delay_is_published_only_after_nftables_enforces_the_short_lease() 
 /// At a lock-delay of 2.4 s, the fence already enforces the long lease. That must not be mistaken
 /// for enforcing the short lease.
 #[test]
-fn short_lock_delay_is_not_published_while_nftables_enforces_only_the_long_lease() {
+fn leader_does_not_enable_fast_takeover_until_nftables_enforces_the_shorter_lease() {
     let lease_params = LeaseParams::managed(ms(2_400), T).with_fence();
     let lease_params = lease_params.with_direct_lock_delay(DIRECT_LOCK_DELAY);
     let mut bench = leading_with_voters(lease_params);
@@ -225,7 +225,7 @@ fn leader_needs_a_successful_write_to_lead_again_after_short_lease_expires() {
 /// The store might still apply a voter list whose write got no response, until the lock's index
 /// changes.
 #[test]
-fn timed_out_write_of_voter_list_is_overwritten_when_list_becomes_outdated() {
+fn leader_writes_new_voter_list_to_supersede_an_outdated_one_whose_write_timed_out() {
     let (mut bench, number) = announcing();
     bench.answer(Kind::SetVoters, Err(failure(FailureKind::Unavailable)));
     calm(&mut bench, number, ms(500), &[2]);
@@ -236,7 +236,7 @@ fn timed_out_write_of_voter_list_is_overwritten_when_list_becomes_outdated() {
 }
 
 #[test]
-fn leader_reads_lock_right_after_first_voter_list() {
+fn leader_rereads_lock_immediately_after_writing_its_first_voter_list() {
     let mut bench = leading_with_voters(LeaseParams::managed(D, T));
     bench.advance(ms(350));
     for host in [2, 3] {
@@ -250,7 +250,7 @@ fn leader_reads_lock_right_after_first_voter_list() {
 }
 
 #[test]
-fn new_leader_enables_fast_takeover_without_any_pause() {
+fn new_leader_enables_fast_takeover_without_waiting_on_a_timer() {
     let mut bench = leading_with_voters(lease_params());
     let since = bench.now;
     bench.step(vouches(2, bench.now));
@@ -263,7 +263,7 @@ fn new_leader_enables_fast_takeover_without_any_pause() {
 }
 
 #[test]
-fn fast_takeover_is_enabled_without_delay_when_a_second_voter_joins_early() {
+fn leader_enables_fast_takeover_right_after_adding_a_second_voter_to_its_initial_list() {
     let mut bench = leading_with_voters(lease_params());
     silence(&mut bench, ms(400), &[2]);
     bench.answer_read(held(8, "ours"));
@@ -288,7 +288,7 @@ fn failed_write_that_enables_fast_takeover_is_not_retried_immediately() {
 /// A voter list with the short lock-delay may be active even though the response to its write was
 /// lost.
 #[test]
-fn lease_stays_short_while_timed_out_write_may_have_enabled_fast_takeover() {
+fn leader_keeps_shorter_lease_while_unsure_whether_it_has_enabled_fast_takeover() {
     let (mut bench, number) = announcing();
     bench.answer(Kind::SetVoters, Err(failure(FailureKind::Unavailable)));
     // A candidate with vouching turned off appears, so the leader no longer wants any voter list.
@@ -312,7 +312,7 @@ fn fenced_vip_lifetime_ends_shortly_after_lease() {
 }
 
 #[test]
-fn leader_that_hears_no_peer_keeps_fast_takeover_enabled_until_store_responds() {
+fn leader_that_loses_all_peers_disables_fast_takeover_only_after_reaching_the_store() {
     let (mut bench, number) = direct_leader();
     calm_at(&mut bench, guarded(10, "ours", number), ms(1_500), &[2, 3]);
     silence(&mut bench, ms(600), &[]);
@@ -342,7 +342,7 @@ fn switchover_waits_until_target_replies_to_heartbeats() {
 }
 
 #[test]
-fn leader_that_hears_no_peer_disables_fast_takeover_at_once_if_store_is_slow() {
+fn leader_with_slow_store_disables_fast_takeover_as_soon_as_all_peers_stop_replying() {
     let (mut bench, _) = direct_leader();
     bench
         .machine
@@ -354,7 +354,7 @@ fn leader_that_hears_no_peer_disables_fast_takeover_at_once_if_store_is_slow() {
 }
 
 #[test]
-fn silent_standby_is_not_presumed_dead_if_leader_health_is_stale_or_silence_is_long() {
+fn silent_standby_is_not_presumed_dead_if_leader_is_stepping_down_or_session_ttl_has_passed() {
     for (health, time) in [(Health::Stale, ms(700)), (Health::Good, T + ms(200))] {
         let (bench, _) = vouched_by(LeaseParams::managed(D, T), VoterKind::Prompt);
         let mut core = bench.machine.core;

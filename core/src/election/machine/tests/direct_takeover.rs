@@ -116,7 +116,7 @@ fn write_by_leader_restarts_takeover_wait() {
 
 /// The whole network was down, and the voter's first reads still hang when it recovers.
 #[test]
-fn standby_delays_takeover_if_it_hears_leader_again_after_network_outage() {
+fn standby_postpones_takeover_if_leaders_heartbeats_resume_after_network_wide_outage() {
     for (is_heard, expected) in [(false, 200), (true, 850)] {
         let mut bench = voter(true);
         bench.advance(ms(2_000));
@@ -194,7 +194,7 @@ fn standby_lets_previous_leader_acquire_first_if_it_returns_with_new_session() {
 /// The last leader's network port may receive but not send. The leader then reaches the store
 /// through another network, but no client reaches the leader.
 #[test]
-fn previous_leader_gets_no_head_start_if_its_heartbeats_are_missing() {
+fn previous_leader_gets_no_priority_in_next_election_if_its_heartbeats_are_missing() {
     // A standby whose own probe got no reply was cut off itself, so the missing heartbeats say
     // nothing about the leader.
     for (is_answered, is_heard_again, has_head_start) in [

@@ -67,7 +67,7 @@ fn drained_leader_releases_lock_even_without_standby() {
 }
 
 #[test]
-fn only_candidate_acquires_lock_immediately_when_its_drain_ends() {
+fn host_without_competitors_acquires_lock_as_soon_as_it_is_no_longer_drained() {
     let mut bench = drained_alone();
     bench.answer_drained(21, vec![], &[]);
     assert!(bench.has_request(Kind::Acquire));
@@ -139,7 +139,7 @@ fn host_acquires_lock_anyway_after_failing_three_times_to_read_drain_state() {
 }
 
 #[test]
-fn host_is_not_drained_if_drain_read_is_denied() {
+fn host_assumes_it_is_not_drained_if_store_denies_reading_the_drain_state() {
     let mut bench = before_first_read();
     bench.answer(Kind::WatchGroup, Err(failure(FailureKind::Denied)));
     assert!(bench.has_request(Kind::Acquire));

@@ -74,7 +74,7 @@ fn first_election_waits_until_vip_probes_go_unanswered_for_one_failover_time() {
 }
 
 #[test]
-fn wait_before_first_election_starts_when_first_probe_completes() {
+fn delay_of_first_election_is_measured_from_completion_of_first_vip_probe() {
     let mut bench = first();
     assert!(bench.probe.is_some());
     bench.advance(T);
@@ -83,7 +83,7 @@ fn wait_before_first_election_starts_when_first_probe_completes() {
 }
 
 #[test]
-fn wait_before_first_election_grows_the_longer_another_machine_answers_for_vip() {
+fn first_election_is_delayed_longer_if_another_machine_has_used_the_vip_for_longer() {
     for (answers, silent) in [(1, 24), (61, 84), (1_001, 624)] {
         let mut bench = first();
         assert!(!acquires_within(&mut bench, answers * 1_000, true));
@@ -115,7 +115,7 @@ fn store_outage_does_not_count_towards_wait_before_first_election() {
 }
 
 #[test]
-fn store_outage_between_probes_restarts_wait_before_first_election() {
+fn store_outage_restarts_the_unused_vip_check_that_precedes_first_election() {
     let mut bench = first();
     assert!(!acquires_within(&mut bench, 5_000, false));
     bench.answer(Kind::RenewSession, Err(failure(FailureKind::Unavailable)));
@@ -126,7 +126,7 @@ fn store_outage_between_probes_restarts_wait_before_first_election() {
 }
 
 #[test]
-fn wait_before_first_election_is_long_if_liveness_check_is_denied() {
+fn first_election_is_delayed_longer_if_store_denies_registering_the_liveness_check() {
     let mut params = params(LeaseParams::managed(D, T));
     (params.options.probes, params.options.liveness_ttl) = (true, Some(D));
     let mut bench = Bench::of(params);
@@ -180,7 +180,7 @@ fn with_keepalived(to: Option<&str>) -> Bench {
 }
 
 #[test]
-fn switchover_target_completes_its_initial_wait_while_keepalived_still_has_vip() {
+fn switchover_target_can_finish_probing_for_conflicts_while_local_keepalived_has_vip() {
     for (to, millis, answers, is_prepared) in [
         (Some("web1"), 25_000, false, true),
         (Some("web1"), 23_000, false, false),
@@ -251,7 +251,7 @@ fn rejoin(bench: &mut Bench, lock: LockRead) {
 }
 
 #[test]
-fn first_leader_that_skipped_initial_wait_steps_down_on_early_address_conflict() {
+fn leader_that_skipped_probing_for_vip_steps_down_if_a_conflict_appears_soon_after() {
     for is_claim in [true, false] {
         for (mut bench, millis, stays) in [
             (leading_within(prepared(), 10), 0, false),
@@ -289,7 +289,7 @@ fn first_leader_repeats_initial_wait_after_stepping_down_for_address_conflict() 
 }
 
 #[test]
-fn host_does_not_acquire_while_unknown_machine_has_vip_even_if_lock_reset_failed() {
+fn host_that_stepped_down_over_address_conflict_stays_out_until_the_conflict_ends() {
     let mut bench = retracting();
     bench.answer(Kind::MarkAbandoned, Err(failure(FailureKind::Changed)));
     bench.answer_read(released(9));
@@ -317,7 +317,7 @@ fn cancelled_switchover_does_not_shorten_wait_before_first_election() {
 }
 
 #[test]
-fn standby_repeats_initial_wait_when_switchover_target_resets_the_lock() {
+fn standby_probes_vip_again_before_leading_if_switchover_target_marks_lock_vacant() {
     for (named, waits) in [("web2", true), ("web3", false)] {
         let mut bench = with_keepalived(Some(named));
         bench.answer(Kind::Watch, Ok(Answer::Lock(held(7, "theirs"))));
@@ -329,7 +329,7 @@ fn standby_repeats_initial_wait_when_switchover_target_resets_the_lock() {
 }
 
 #[test]
-fn standby_yields_to_unknown_vip_owner_if_first_leader_lasted_only_briefly() {
+fn standby_does_not_take_vip_from_unknown_machine_if_group_was_only_briefly_led() {
     for (seconds, heeds) in [(1, true), (700, false)] {
         let mut bench = with_keepalived(Some("web2"));
         bench.machine.core.params.options.probes_before_adding = true;

@@ -109,7 +109,7 @@ fn stuck(lease_params: LeaseParams) -> Bench {
 }
 
 #[test]
-fn host_gives_up_its_session_while_fenced_vip_cannot_be_removed() {
+fn host_stays_without_store_session_while_it_cannot_remove_a_vip_blocked_by_nftables() {
     let mut bench = stuck(LeaseParams::managed(D, T).with_fence());
     bench.answer(Kind::DestroySession, Ok(Answer::Done));
     bench.advance(T);

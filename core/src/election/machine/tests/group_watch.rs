@@ -17,7 +17,7 @@ fn group_is_reread_once_when_lock_is_deleted() {
 }
 
 #[test]
-fn group_is_reread_when_its_index_falls() {
+fn group_state_is_reread_when_store_index_goes_backwards() {
     let mut bench = after_a_loss(&[("web2", 2), ("web1", 1)]);
     bench.answer_group(3, Vec::new(), None);
     bench.advance(ms(200));

@@ -120,7 +120,7 @@ fn successor_acknowledges_handover_once_after_adding_vip() {
 }
 
 #[test]
-fn stopping_standby_deregisters_when_it_gets_its_turn_or_times_out() {
+fn standby_deregisters_on_shutdown_after_getting_concurrency_permit_or_timing_out() {
     for has_permit in [true, false] {
         let mut bench = registered(standby(others()));
         bench.step(Event::Stop);
@@ -207,7 +207,7 @@ fn hosts_of_equal_priority_try_to_acquire_a_new_lock_at_different_times() {
 }
 
 #[test]
-fn failover_does_not_wait_for_candidate_entries() {
+fn standby_acquires_free_lock_without_waiting_for_list_of_candidates() {
     let mut bench = registered(standby(Vec::new()));
     bench.answer(Kind::Watch, Ok(Answer::Lock(vacant())));
     bench.answer_read(vacant());

@@ -26,7 +26,7 @@ fn until_written(bench: &mut Bench, read: &LockRead, hosts: &[u8]) -> ListNumber
 }
 
 #[test]
-fn outdated_read_does_not_lengthen_lease_while_fast_takeover_is_being_enabled() {
+fn stale_read_does_not_undo_shortening_of_lease_for_fast_takeover() {
     let lock_delay = |broken| {
         let mut bench = leading_with_voters(lease_params());
         bench.break_rule(broken);
@@ -52,7 +52,7 @@ fn outdated_read_does_not_lengthen_lease_while_fast_takeover_is_being_enabled() 
 }
 
 #[test]
-fn fast_takeover_is_enabled_only_after_an_ordinary_voter_list_is_stored() {
+fn leader_stores_a_voter_list_without_fast_takeover_before_one_that_enables_it() {
     let second_try = |broken| {
         let mut bench = leading_with_voters(lease_params());
         bench.break_rule(broken);
@@ -70,7 +70,7 @@ fn fast_takeover_is_enabled_only_after_an_ordinary_voter_list_is_stored() {
 }
 
 #[test]
-fn leader_keeps_short_lease_when_it_reacquires_lock_after_lease_expiry() {
+fn lease_duration_stays_shortened_for_fast_takeover_when_leader_reacquires_lock() {
     let (mut bench, _) = vouched_by(lease_params(), VoterKind::Prompt);
     silence(&mut bench, ms(200), &[2, 3]);
     fenced(&mut bench);

@@ -9,7 +9,7 @@ fn reported_lock_delay(bench: &Bench) -> Option<LockDelay> {
 }
 
 #[test]
-fn status_reports_end_of_wait_and_consul_lock_delay() {
+fn status_shows_whether_a_local_timer_or_consuls_lock_delay_is_blocking_takeover() {
     let mut bench = Bench::standby(LeaseParams::managed(D, T));
     bench.answer_read(held(6, "theirs"));
     assert_eq!(reported_lock_delay(&bench), None);
@@ -65,7 +65,7 @@ fn after_confirmation(lease_params: LeaseParams) -> (Bench, Timestamp) {
 }
 
 #[test]
-fn lock_delay_is_counted_from_read_made_before_election_started() {
+fn lock_delay_starts_when_daemon_first_sees_abandoned_lock_during_startup() {
     let (mut bench, answered) = after_confirmation(LeaseParams::managed(D, T));
     assert!(!bench.has_request(Kind::Read), "it need not look again");
     let left = (answered + D).since(bench.now);
@@ -77,7 +77,7 @@ fn lock_delay_is_counted_from_read_made_before_election_started() {
 }
 
 #[test]
-fn startup_read_does_not_shorten_wait_after_lock_changes() {
+fn standby_waits_full_lock_delay_if_lock_has_changed_since_daemon_startup() {
     let (mut bench, _) = after_confirmation(LeaseParams::managed(D, T));
     // Another host has led meanwhile.
     bench.answer(Kind::Watch, Ok(Answer::Lock(abandoned(9))));

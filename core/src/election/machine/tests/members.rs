@@ -95,7 +95,7 @@ fn former_leader_frees_abandoned_lock_only_after_removing_its_vip() {
 }
 
 #[test]
-fn wait_for_abandoned_lock_survives_session_change() {
+fn takeover_deadline_is_unchanged_when_standby_gets_a_new_session() {
     let mut bench = after_a_loss(&WITHOUT_US);
     let wait = Some(LockDelay::Unlisted(bench.now + UNLISTED_WAIT));
     assert_eq!(bench.machine.status().lock_delay, wait);
@@ -195,7 +195,7 @@ fn host_registers_as_plain_member_while_it_is_unfit_to_lead() {
 /// web3 is listed too, although it runs the store's raft leader. web2 has no session, and so may be
 /// unable to free the lock for web3.
 #[test]
-fn member_that_was_never_candidate_becomes_voter() {
+fn host_that_was_never_eligible_to_lead_can_be_added_to_voter_list() {
     let mut bench = Bench::leading(vouching(), vec![ours()]);
     show(
         &mut bench,
@@ -265,7 +265,7 @@ fn host_does_not_count_itself_as_voter_if_list_lacks_its_ip_address() {
 }
 
 #[test]
-fn voters_do_not_extend_lease_after_leader_changes_address() {
+fn heartbeat_replies_stop_extending_leaders_lease_when_its_own_ip_address_changes() {
     let options = Options {
         first_contact: None,
         ..vouching()
@@ -296,7 +296,7 @@ fn renamed_host_deletes_its_old_member_entry() {
 }
 
 #[test]
-fn host_that_withdraws_its_candidacy_still_extends_leaders_lease() {
+fn host_still_acknowledges_leaders_heartbeats_after_withdrawing_from_election() {
     let mut bench = standby_at(1);
     bench.answer(Kind::RegisterCandidate, Ok(Answer::Done));
     bench.step(Event::Withdraw);

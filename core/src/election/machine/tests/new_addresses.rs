@@ -103,7 +103,7 @@ fn wait_for_new_vip_restarts_when_interface_loses_carrier() {
 }
 
 #[test]
-fn leader_clears_store_records_of_vips_missing_from_its_config_only_once() {
+fn leader_does_not_clear_store_record_of_unconfigured_vip_a_second_time() {
     let keys = |more: &[(&str, &str)]| {
         let all = [("held/10.0.0.1", "y"), ("held/10.0.0.2", "y")];
         let key = |(name, content): &(&str, &str)| ((*name).into(), content.as_bytes().into());
@@ -137,7 +137,7 @@ fn leader_clears_store_records_of_vips_missing_from_its_config_only_once() {
 }
 
 #[test]
-fn wait_for_vip_in_use_is_not_shortened_when_record_of_another_vip_changes() {
+fn delay_after_address_conflict_is_not_shortened_by_store_update_for_another_vip() {
     let mut bench = host(true, &[("held/10.0.0.1", "y")]);
     for _ in 0..5 {
         probe(&mut bench, Some(SERVER));
@@ -181,7 +181,7 @@ fn show_group(bench: &mut Bench, index: u64, leader: Option<&[u8]>, records: &[R
 }
 
 #[test]
-fn vip_records_override_leaders_vip_list_in_deciding_which_vips_are_new() {
+fn store_records_take_precedence_over_leaders_config_in_deciding_whether_a_vip_is_new() {
     let assert_new = |leader: Option<&[u8]>, records: &[Record], new: &[u8]| {
         let bench = plain_standby(leader, records);
         let found = &bench.machine.new_addresses().all;
@@ -198,7 +198,7 @@ fn vip_records_override_leaders_vip_list_in_deciding_which_vips_are_new() {
 }
 
 #[test]
-fn no_vip_is_probed_as_new_when_group_writes_its_first_vip_record() {
+fn existing_vips_are_not_probed_for_conflicts_when_group_starts_recording_vips_in_store() {
     let mut bench = plain_standby(None, &[]);
     show_group(&mut bench, 8, None, &[(1, true)]);
     assert_eq!(bench.new_address_probe, None);
@@ -227,7 +227,7 @@ fn new_vip_that_is_in_use_does_not_delay_another_that_is_unused() {
 }
 
 #[test]
-fn new_vip_found_in_use_stays_held_back_even_if_leader_lists_it() {
+fn new_vip_used_by_another_machine_stays_blocked_even_if_it_is_in_leaders_config() {
     let mut bench = plain_standby(Some(&[1]), &[(1, true)]);
     probe(&mut bench, Some(SERVER));
     show_group(&mut bench, 8, Some(&[1, 2]), &[(1, true)]);
@@ -240,7 +240,7 @@ fn new_vip_found_in_use_stays_held_back_even_if_leader_lists_it() {
 }
 
 #[test]
-fn new_vip_is_not_held_back_if_probe_reply_comes_from_leader_that_serves_it() {
+fn probe_reply_from_leader_is_no_address_conflict_if_leader_has_the_new_vip_configured() {
     let cases: [(&[u8], _, _); 5] = [
         (&[2], ReplySource::Unknown, 0),
         (&[1, 2], ReplySource::Leader, 0),
@@ -256,7 +256,7 @@ fn new_vip_is_not_held_back_if_probe_reply_comes_from_leader_that_serves_it() {
 }
 
 #[test]
-fn probe_replies_from_host_of_same_group_do_not_lengthen_wait_for_new_vip() {
+fn probe_replies_from_own_group_do_not_increase_the_delay_before_adding_a_new_vip() {
     let needed_after = |count, source| {
         let mut bench = plain_standby(Some(&[1]), &[]);
         for _ in 0..count {
@@ -270,7 +270,7 @@ fn probe_replies_from_host_of_same_group_do_not_lengthen_wait_for_new_vip() {
 }
 
 #[test]
-fn storing_record_for_one_vip_does_not_restart_probing_of_another() {
+fn recording_one_vip_as_served_does_not_restart_conflict_probing_of_another() {
     let mut bench = plain_standby(Some(&[9]), &[]);
     probe(&mut bench, None);
     show_group(&mut bench, 8, Some(&[9]), &[(1, true)]);

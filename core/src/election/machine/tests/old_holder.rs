@@ -105,7 +105,7 @@ fn newly_started_daemon_keeps_probing_vip_while_it_waits_out_lock_delay() {
 }
 
 #[test]
-fn probe_replies_from_unknown_machines_count_until_all_group_hosts_are_known() {
+fn probe_is_restricted_to_group_hosts_only_once_all_of_them_are_known() {
     for (watched, value, knows) in [(1, "web2", false), (25, "web2", true), (1, FORCED, true)] {
         let mut bench = probing(Bench::with(options(), others()));
         bench.advance(Duration::from_secs(watched));
@@ -192,7 +192,7 @@ fn responses_arriving_out_of_order_do_not_force_a_second_vip_probe() {
 }
 
 #[test]
-fn stopping_lock_holder_releases_without_handover_if_another_machine_has_vip() {
+fn lock_is_released_without_successor_on_shutdown_if_another_machine_has_the_vip() {
     let mut bench = lapsed();
     answer(&mut bench, true);
     assert!(!bench.has_request(Kind::Read));
@@ -201,7 +201,7 @@ fn stopping_lock_holder_releases_without_handover_if_another_machine_has_vip() {
 }
 
 #[test]
-fn leader_that_finds_vip_in_use_releases_instead_of_handing_over() {
+fn leader_releases_lock_without_choosing_successor_if_another_machine_has_the_vip() {
     let mut bench = Bench::leading(options(), others());
     bench.report(
         false,

@@ -110,7 +110,7 @@ fn leader_sends_heartbeat_to_each_standby_every_interval() {
 }
 
 #[test]
-fn candidate_gets_heartbeats_briefly_after_its_entry_vanishes() {
+fn leader_keeps_sending_heartbeats_to_a_deregistered_candidate_for_a_few_seconds() {
     let mut bench = Bench::leading(listening(), others());
     bench.answer_group(9, vec![ours()], None);
     bench.sent.clear();
@@ -253,7 +253,7 @@ fn standby_without_any_heartbeat_probes_its_neighbours() {
 }
 
 #[test]
-fn partitioned_standby_lets_other_hosts_acquire_abandoned_lock_first() {
+fn standby_that_reaches_no_neighbour_delays_acquiring_an_abandoned_lock() {
     for (neighbours, last) in [
         (Neighbours::NoReplies, true),
         (Neighbours::LeaderHost, false),
@@ -271,7 +271,7 @@ fn partitioned_standby_lets_other_hosts_acquire_abandoned_lock_first() {
 }
 
 #[test]
-fn partitioned_standby_lets_other_hosts_acquire_released_lock_first() {
+fn standby_that_reaches_no_neighbour_delays_acquiring_a_released_lock() {
     for (neighbours, last) in [
         (Neighbours::NoReplies, true),
         (Neighbours::LeaderHost, false),
@@ -373,7 +373,7 @@ fn standby_does_not_depose_leader_for_heartbeats_missed_after_own_address_change
 }
 
 #[test]
-fn candidates_are_asked_again_after_store_outage() {
+fn standby_asks_peers_about_silent_leader_again_after_store_outage_before_evicting_it() {
     for is_back in [true, false] {
         let mut bench = in_doubt();
         bench.step(answered(&bench, ms(100)));
@@ -397,7 +397,7 @@ fn candidates_are_asked_again_after_store_outage() {
 }
 
 #[test]
-fn standby_does_not_depose_without_first_heartbeat_or_after_pause() {
+fn standby_does_not_evict_leader_before_first_heartbeat_or_after_being_frozen_itself() {
     let mut bench = Bench::with(listening(), others());
     bench.advance(Duration::from_secs(60));
     assert!(!bench.has_request(Kind::Depose) && bench.sent.is_empty());
@@ -428,7 +428,7 @@ fn replayed_heartbeat_does_not_keep_leader_alive() {
 }
 
 #[test]
-fn standby_that_hears_leader_answers_each_peer_query_about_it_once() {
+fn standby_replies_once_when_a_peer_asks_whether_it_still_receives_leaders_heartbeats() {
     let mut bench = Bench::with(listening(), others());
     bench.step(datagram("of web2", 3, Message::LeaderQuery));
     assert!(bench.sent.is_empty(), "it does not hear it");
@@ -495,7 +495,7 @@ fn standby_without_store_does_not_depose_leader() {
 }
 
 #[test]
-fn heartbeat_timeout_covers_daemon_restart_and_vip_expiry() {
+fn heartbeat_timeout_is_long_enough_for_daemon_to_restart_and_for_vip_to_expire() {
     for (lock_delay, timeout, liveness_ttl) in [
         // The heartbeat timeout is 1 s of VIP lifetime, plus 1.3 s by which the kernel may be late,
         // plus one interval, minus the lock-delay.

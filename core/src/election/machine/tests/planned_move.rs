@@ -106,7 +106,7 @@ fn switchover_hands_over_as_soon_as_vip_is_gone() {
 }
 
 #[test]
-fn switchover_proceeds_after_one_wait_if_remaining_vip_copy_is_harmless() {
+fn switchover_is_delayed_only_once_by_a_leftover_vip_that_cannot_conflict_with_new_leader() {
     let mut leader = Leader::switching_over();
     leader.vip = (Some(REMOVAL_TIME), false);
     leader.run(1_900);

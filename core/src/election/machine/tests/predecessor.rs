@@ -45,7 +45,7 @@ fn host_destroys_old_session_registered_under_its_own_name_and_address() {
 }
 
 #[test]
-fn session_cleanup_spares_clones_other_hosts_and_the_current_process() {
+fn cleanup_of_old_sessions_spares_those_of_other_machines_and_of_the_current_process() {
     for entry in [
         entry("web1", contact(2, 0), "clone"),
         entry("web2", contact(1, 0), "neighbour"),
@@ -59,7 +59,7 @@ fn session_cleanup_spares_clones_other_hosts_and_the_current_process() {
 }
 
 #[test]
-fn old_session_is_destroyed_again_while_it_blocks_our_entry() {
+fn host_retries_destroying_its_old_session_while_that_blocks_registering_as_candidate() {
     let mut bench = seeing(entry("web1", contact(1, 0), "old"));
     bench.answer(Kind::DestroySession, Err(failure(FailureKind::Unavailable)));
     bench.answer(Kind::RegisterCandidate, Err(failure(FailureKind::Held)));

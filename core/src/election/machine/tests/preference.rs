@@ -23,7 +23,7 @@ fn preempting() -> Options {
 }
 
 #[test]
-fn published_priority_is_corrected_when_delayed_write_contradicts_health_check() {
+fn unhealthy_host_lowers_its_priority_again_if_a_late_write_restores_the_old_value() {
     let mut bench = Bench::with(options(), vec![]);
     fail(&mut bench);
     bench.answer(Kind::RegisterCandidate, Ok(Answer::Done));

@@ -130,7 +130,7 @@ fn standby_reports_no_vip_reachability_until_it_has_probed_current_leader() {
 }
 
 #[test]
-fn leader_counts_unreachable_reports_and_expires_old_ones() {
+fn leader_counts_standbys_that_recently_reported_the_vip_as_unreachable() {
     let mut bench = Bench::leading(options(), others());
     assert_eq!(unanswered(&bench), None);
     // With heartbeats turned off, the leader ignores all datagrams.
@@ -277,7 +277,7 @@ fn unreachable_vip_does_not_move_again_until_it_was_reachable_for_ten_minutes() 
 }
 
 #[test]
-fn unreachable_vip_is_handed_over_if_it_was_reachable_on_previous_leader() {
+fn leader_steps_down_if_vip_became_unreachable_when_it_took_over() {
     let mut bench = takes_over(Reachability::Answers, giving_up());
     receive_report(&mut bench, "of web2", 60);
     confirmed_for(&mut bench, 6_100);
@@ -285,7 +285,7 @@ fn unreachable_vip_is_handed_over_if_it_was_reachable_on_previous_leader() {
 }
 
 #[test]
-fn restarted_leader_does_not_move_unreachable_vip() {
+fn leader_does_not_step_down_over_unreachable_vip_after_a_daemon_restart() {
     let mut bench = Bench::of(Params {
         options: giving_up(),
         previous_session: adoptable(),

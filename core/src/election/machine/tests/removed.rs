@@ -72,7 +72,7 @@ fn new_daemon_reads_vip_tombstones_before_acquiring_lock() {
 }
 
 #[test]
-fn restarted_leader_keeps_leading_until_its_tombstoned_vips_are_taken_down() {
+fn restarted_leader_steps_down_only_after_taking_down_vips_marked_as_removed_in_store() {
     let mut bench = host(adoptable());
     bench.on();
     bench.answer(

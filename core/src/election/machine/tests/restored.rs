@@ -31,7 +31,7 @@ fn restored(bench: &mut Bench, key: LockRead) {
 }
 
 #[test]
-fn standby_waits_lock_delay_again_when_restore_brings_back_abandoned_lock() {
+fn standby_waits_full_lock_delay_before_acquiring_abandoned_lock_from_restored_snapshot() {
     let mut bench = standby();
     restored(&mut bench, abandoned(6));
     bench.advance(D + ms(9));
@@ -62,7 +62,7 @@ fn standby_waits_lock_delay_when_restore_brings_back_released_lock() {
 }
 
 #[test]
-fn host_waits_lock_delay_before_leading_when_restore_gives_it_the_lock() {
+fn host_that_gets_lock_through_snapshot_restore_waits_one_lock_delay_before_leading() {
     let mut bench = standby();
     restored(&mut bench, held(6, "ours"));
     bench.advance(D + ms(9));
@@ -140,7 +140,7 @@ fn host_destroys_its_old_session_when_restore_revives_it_as_lock_holder() {
 /// Otherwise the new session could not write this host's candidate entry until the restored
 /// session's TTL had expired.
 #[test]
-fn host_destroys_its_old_session_when_restore_revives_its_candidate_entry() {
+fn host_destroys_its_old_session_if_a_snapshot_restore_brings_it_back() {
     let mut bench = Bench::with(options(), others());
     bench.advance(T);
     bench.answer(Kind::RenewSession, Err(failure(FailureKind::SessionGone)));
@@ -222,7 +222,7 @@ fn read_in_flight_during_restore_is_repeated() {
 /// Two snapshots are restored in a row. The first shows another leader, and the second shows the
 /// lock as ours again, at the index that the watch has last seen.
 #[test]
-fn host_rereads_lock_when_restore_returns_it_to_last_watched_index() {
+fn host_rereads_lock_after_snapshot_restore_even_if_watch_index_is_unchanged() {
     let mut bench = Bench::leading(options(), others());
     bench.answer(Kind::Watch, Ok(Answer::Lock(held(41, "ours"))));
     bench.advance(ms(400));
@@ -264,7 +264,7 @@ fn restarted() -> Bench {
 }
 
 #[test]
-fn released_lock_is_acquired_at_once_if_a_host_has_led_since_store_was_wiped() {
+fn earlier_store_wipe_does_not_delay_acquiring_a_lock_that_was_released_afterwards() {
     let mut bench = restarted();
     let released = recreated(released(5));
     bench.answer(Kind::Watch, Ok(Answer::Lock(released)));
@@ -274,7 +274,7 @@ fn released_lock_is_acquired_at_once_if_a_host_has_led_since_store_was_wiped() {
 /// The leader has rewritten an overwritten key, so its voter list no longer guards the lock. The
 /// leader still relies on that list, unless it deletes it.
 #[test]
-fn non_voter_keeps_its_long_wait_after_key_is_overwritten_and_store_is_wiped() {
+fn overwriting_lock_key_and_wiping_store_does_not_let_a_non_voter_take_over_sooner() {
     for (is_deleted, wait) in [(false, UNLISTED_WAIT), (true, D)] {
         let mut bench = Bench::with(vouching(), all());
         bench.answer(Kind::SessionLockDelay, Ok(Answer::LockDelay(Some(D))));
@@ -320,14 +320,14 @@ fn counted_again() -> Bench {
 }
 
 #[test]
-fn host_waits_only_once_after_restore_that_makes_store_reuse_indexes() {
+fn lock_delay_is_not_repeated_when_store_reuses_indexes_after_snapshot_restore() {
     let mut bench = counted_again();
     bench.answer(Kind::Watch, Ok(Answer::Lock(again(released(8)))));
     assert!(bench.has_request(Kind::Acquire));
 }
 
 #[test]
-fn host_waits_again_when_second_restore_brings_back_state_undone_by_the_first() {
+fn host_waits_another_lock_delay_if_a_second_snapshot_restore_undoes_the_first() {
     let mut bench = counted_again();
     restored(&mut bench, again(released(899)));
     bench.advance(D + ms(9));
@@ -361,7 +361,7 @@ fn lock_delay_restarts_when_a_different_abandoned_lock_has_the_same_index() {
 
 /// Deleting a key manually uncovers an older key of this host, whose index is slightly higher.
 #[test]
-fn wait_after_restore_is_not_ended_by_lock_that_predates_the_restore() {
+fn lock_delay_after_snapshot_restore_still_applies_if_an_older_key_makes_host_the_holder() {
     let mut bench = Bench::standby(LeaseParams::managed(D, T));
     bench.answer_read(again(held(20, "theirs")));
     bench.answer(Kind::SessionLockDelay, Ok(Answer::LockDelay(Some(D))));
@@ -381,7 +381,7 @@ fn wait_after_restore_is_not_ended_by_lock_that_predates_the_restore() {
 /// Consul has lost all data, and a snapshot from before that loss is restored while another host
 /// leads. The snapshot's index is higher than the current one.
 #[test]
-fn host_waits_lock_delay_when_snapshot_from_before_store_wipe_is_restored() {
+fn host_waits_lock_delay_after_snapshot_restore_that_raises_the_store_index() {
     for created in [1, 7] {
         let mut bench = restarted();
         let released = LockRead {
@@ -415,7 +415,7 @@ fn lock_freed_after_restore_still_needs_lock_delay_wait() {
 }
 
 #[test]
-fn standby_waits_lock_delay_if_another_host_led_without_changing_lock_index() {
+fn standby_waits_lock_delay_if_lock_was_held_and_freed_without_its_index_changing() {
     for free in [released, abandoned] {
         let mut bench = Bench::standby(LeaseParams::managed(D, T));
         bench.answer_read(abandoned(6));
@@ -432,7 +432,7 @@ fn standby_waits_lock_delay_if_another_host_led_without_changing_lock_index() {
 }
 
 #[test]
-fn wait_after_restore_continues_when_own_delayed_acquire_succeeds() {
+fn lock_delay_after_snapshot_restore_is_not_cut_short_by_this_hosts_late_acquire() {
     let mut bench = standby();
     restored(&mut bench, abandoned(6));
     bench.advance(ms(200));
@@ -444,7 +444,7 @@ fn wait_after_restore_continues_when_own_delayed_acquire_succeeds() {
 }
 
 #[test]
-fn wait_after_restore_continues_when_another_hosts_delayed_acquire_succeeds() {
+fn lock_delay_after_snapshot_restore_is_not_cut_short_by_another_hosts_late_acquire() {
     let mut bench = standby();
     restored(&mut bench, abandoned(6));
     for state in [held(12, "theirs"), released(13)] {
@@ -471,7 +471,7 @@ fn host_does_not_release_lock_if_stopped_while_waiting_after_restore() {
 }
 
 #[test]
-fn standby_honours_lease_it_extended_even_if_its_delayed_acquire_succeeds() {
+fn standby_keeps_its_promise_not_to_take_over_even_if_an_old_acquire_request_succeeds() {
     let mut bench = after_a_loss(&[("web2", 2), ("web1", 1)]);
     bench.answer(Kind::SessionLockDelay, Ok(Answer::LockDelay(Some(D))));
     for index in [21, 8] {
@@ -517,7 +517,7 @@ fn wait_after_suspected_restore_ends_once_another_host_has_led() {
 }
 
 #[test]
-fn former_leader_that_saw_successor_sends_no_release_on_stop() {
+fn former_leader_does_not_release_lock_on_shutdown_after_seeing_another_host_hold_it() {
     let mut bench = Bench::leader(LeaseParams::managed(D, T));
     bench.advance(D / 4);
     bench.answer_read(held(9, "theirs"));
@@ -528,7 +528,7 @@ fn former_leader_that_saw_successor_sends_no_release_on_stop() {
 }
 
 #[test]
-fn former_leader_sends_no_release_if_watch_shows_lock_restored() {
+fn former_leader_does_not_release_lock_that_a_snapshot_restore_gave_back_to_it() {
     let mut bench = Bench::leader(LeaseParams::managed(D, T));
     bench.advance(D / 4);
     bench.answer_read(held(9, "theirs"));
@@ -540,7 +540,7 @@ fn former_leader_sends_no_release_if_watch_shows_lock_restored() {
 }
 
 #[test]
-fn stopping_candidate_does_not_release_restored_lock() {
+fn host_does_not_release_lock_on_shutdown_if_it_got_it_through_snapshot_restore() {
     for (index, releases) in [(6, false), (10, true)] {
         let mut bench = Bench::with(options(), others());
         bench.answer(Kind::RegisterCandidate, Ok(Answer::Done));

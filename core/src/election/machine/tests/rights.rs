@@ -35,7 +35,7 @@ fn permission_errors_are_cleared_from_status_when_new_session_starts() {
 }
 
 #[test]
-fn host_registers_as_candidate_with_same_session_when_permissions_return() {
+fn host_registers_as_candidate_without_a_new_session_once_store_access_is_restored() {
     let mut bench = standby_without_rights();
     bench.answer(Kind::RenewSession, Ok(Answer::Done));
     assert!(bench.machine.status().lost.is_empty());
@@ -56,7 +56,7 @@ fn denied_group_watch_resumes_when_rights_return() {
 }
 
 #[test]
-fn feature_that_is_still_denied_is_reported_again_and_not_retried() {
+fn host_reports_missing_permission_and_stops_retrying_if_registration_is_denied_again() {
     let mut bench = standby_without_rights();
     bench.answer(Kind::RenewSession, Ok(Answer::Done));
     bench.answer(Kind::RegisterCandidate, denied());
@@ -68,7 +68,7 @@ fn feature_that_is_still_denied_is_reported_again_and_not_retried() {
 }
 
 #[test]
-fn denied_acquire_is_cleared_from_status_when_permissions_return() {
+fn status_stops_showing_permission_error_once_store_accepts_requests_again() {
     let mut bench = Bench::standby(LeaseParams::managed(D, T));
     bench.answer_read(released(6));
     bench.answer(Kind::Acquire, denied());
@@ -81,7 +81,7 @@ fn denied_acquire_is_cleared_from_status_when_permissions_return() {
 }
 
 #[test]
-fn permission_error_of_ended_session_does_not_hide_critical_check_in_status() {
+fn status_shows_failing_health_check_instead_of_an_outdated_permission_error() {
     let mut bench = Bench::standby(LeaseParams::managed(D, T));
     bench.answer_read(released(6));
     bench.answer(Kind::Acquire, denied());

@@ -55,7 +55,7 @@ fn unhealthy_leader_steps_down_with_or_without_session() {
 }
 
 #[test]
-fn leader_with_stale_health_leads_until_handover_is_possible() {
+fn leader_with_outdated_health_check_result_keeps_leading_until_it_can_hand_over() {
     let (mut bench, list) = with_support();
     bench.step(Event::Health(Health::Stale));
     silence(&mut bench, Duration::from_secs(60), &[2, 3]);
@@ -81,7 +81,7 @@ fn leader_with_stale_health_leads_until_handover_is_possible() {
 }
 
 #[test]
-fn healthy_standby_stops_extending_lease_of_leader_that_offers_to_step_down() {
+fn healthy_standby_stops_acknowledging_heartbeats_once_leader_offers_to_step_down() {
     for (is_well, store_answers) in [(true, true), (true, false), (false, true)] {
         let mut bench = after_a_loss(&BOTH);
         let alone = GroupRead {
@@ -144,7 +144,7 @@ fn standby_extends_lease_of_unknown_leader_until_read_shows_different_lock_holde
 }
 
 #[test]
-fn new_standby_refuses_to_extend_lease_if_abandoned_lock_has_no_voter_list() {
+fn new_standby_does_not_acknowledge_heartbeats_if_lock_is_abandoned_without_voter_list() {
     for (list, vouches) in [(Some(NUMBER), true), (None, false)] {
         let mut bench = Bench::of(Params {
             options: vouching(),
@@ -159,7 +159,7 @@ fn new_standby_refuses_to_extend_lease_if_abandoned_lock_has_no_voter_list() {
 /// This host's session holds the lock again, so the host will lead without an acquire. It could not
 /// keep a promise not to take the lock.
 #[test]
-fn standby_stops_extending_leaders_lease_when_restore_gives_it_the_lock() {
+fn standby_that_gets_lock_through_snapshot_restore_stops_acknowledging_heartbeats() {
     let mut bench = Bench::with(vouching(), all());
     bench.answer(Kind::Watch, Ok(Answer::Lock(guarded(7, "theirs", NUMBER))));
     assert!(vouches_for_theirs(&mut bench));
@@ -188,7 +188,7 @@ fn standby_stops_extending_leaders_lease_after_lock_key_is_deleted() {
 /// The leader may have relied on this host before this host's restart, so this process has never
 /// seen the leader's session in the lock.
 #[test]
-fn standby_keeps_refusing_to_extend_old_leaders_lease_after_another_host_takes_lock() {
+fn standby_still_ignores_old_leaders_heartbeats_after_another_host_takes_the_lock() {
     for (holder, vouches) in [("next", false), ("theirs", true)] {
         let mut bench = Bench::of(Params {
             options: vouching(),

@@ -52,7 +52,7 @@ fn listening(voter: (&str, u64), timeout: Duration) -> Bench {
 }
 
 #[test]
-fn standby_delays_its_shutdown_if_leaders_short_lease_depends_on_it() {
+fn standby_delays_shutdown_if_leader_needs_its_heartbeat_replies_to_keep_the_vip() {
     let backs = |voter, timeout| listening(voter, timeout).machine.vouches_for_short_lease();
     assert!(backs(OURS, ms(400)));
     assert!(!backs(OURS, ms(600)));
@@ -62,7 +62,7 @@ fn standby_delays_its_shutdown_if_leaders_short_lease_depends_on_it() {
 /// Heartbeats are late on a busy host, which is when the leader most needs time to switch to a long
 /// lease.
 #[test]
-fn standby_still_knows_that_leader_depends_on_it_when_a_heartbeat_is_late() {
+fn late_heartbeat_does_not_make_standby_forget_that_leader_needs_its_replies() {
     let mut bench = listening(OURS, ms(400));
     for _ in 0..35 {
         bench.advance(ms(10));
@@ -72,7 +72,7 @@ fn standby_still_knows_that_leader_depends_on_it_when_a_heartbeat_is_late() {
 }
 
 #[test]
-fn former_leader_extends_successors_lease_unless_it_is_shutting_down() {
+fn former_leader_acknowledges_successors_heartbeats_unless_it_is_shutting_down() {
     let ill = Event::Health(Health::Bad("it is ill".into()));
     for (reason, vouches) in [(ill, 1), (Event::Stop, 0)] {
         let mut bench = Bench::leading(vouching(), all());
@@ -94,7 +94,7 @@ fn standby_keeps_extending_leaders_lease_while_shutting_down() {
 
 /// A drained host still vouches, but stores no heartbeat, so it must go by the voter list.
 #[test]
-fn drained_host_learns_from_voter_list_that_leaders_short_lease_depends_on_it() {
+fn drained_host_learns_from_voter_list_that_leader_needs_its_heartbeat_replies() {
     for (lock_delay, backs) in [(Duration::from_millis(500), true), (D, false)] {
         let mut bench = standby();
         let mut read = listing(7, NUMBER, &[LEADER, OURS], lock_delay);

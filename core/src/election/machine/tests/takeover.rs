@@ -84,7 +84,7 @@ fn deleted_candidate_entry_is_rewritten() {
 }
 
 #[test]
-fn host_leads_even_if_candidate_entry_is_denied() {
+fn host_can_lead_without_permission_to_register_as_candidate_in_store() {
     let mut bench = Bench::with(options(), vec![]);
     bench.answer(Kind::RegisterCandidate, Err(failure(FailureKind::Denied)));
     let lost = bench.machine.status().lost;
@@ -100,7 +100,7 @@ fn host_leads_even_if_candidate_entry_is_denied() {
 }
 
 #[test]
-fn rewrites_of_invisible_candidate_entry_back_off() {
+fn host_backs_off_if_its_candidate_registration_never_shows_up_in_store() {
     let mut bench = Bench::with(options(), vec![]);
     let mut writes = 0;
     for index in 10..1000 {
@@ -117,7 +117,7 @@ fn rewrites_of_invisible_candidate_entry_back_off() {
 }
 
 #[test]
-fn host_reports_full_group_and_registers_when_slot_frees() {
+fn host_reports_group_size_limit_and_registers_once_another_host_leaves() {
     let mut bench = Bench::with(options(), vec![]);
     bench.answer(Kind::RegisterCandidate, Ok(Answer::Done));
     let many = |number| -> Vec<_> {
@@ -391,7 +391,7 @@ fn host_restarted_once_is_not_considered_flapping() {
 }
 
 #[test]
-fn quick_session_changes_are_not_considered_flapping() {
+fn candidate_that_briefly_reregisters_with_new_sessions_can_still_be_chosen_as_successor() {
     let successor = successor_after(&["a", "b", "c", "d"], 300);
     assert_eq!(successor.as_deref(), Some("web3"));
 }
@@ -460,7 +460,7 @@ fn liveness_check_is_refreshed_only_after_session_renewal_succeeds() {
 }
 
 #[test]
-fn session_is_created_without_denied_liveness_check() {
+fn session_is_created_without_liveness_check_if_registering_the_check_is_denied() {
     let mut bench = Bench::of(Params {
         options: Options {
             liveness_ttl: Some(D),
@@ -529,7 +529,7 @@ fn stopping_candidate_gives_up_lock_handed_to_it() {
 }
 
 #[test]
-fn stopping_candidate_without_lock_only_destroys_session() {
+fn host_that_does_not_hold_lock_destroys_its_session_on_shutdown_and_releases_nothing() {
     for read in [
         Ok(Answer::Lock(held(9, "theirs"))),
         Err(failure(FailureKind::Unavailable)),
@@ -545,7 +545,7 @@ fn stopping_candidate_without_lock_only_destroys_session() {
 }
 
 #[test]
-fn stop_before_session_deregisters_liveness_check() {
+fn shutdown_deregisters_liveness_check_even_if_no_session_was_created() {
     let outcomes = [
         (FailureKind::CheckCritical, Ok(Answer::Done)),
         (

@@ -38,14 +38,14 @@ fn handover_waits_until_vip_manager_removes_vip() {
 }
 
 #[test]
-fn leader_hands_over_immediately_if_vip_manager_has_not_added_the_vip() {
+fn leader_hands_over_at_once_on_shutdown_if_vip_manager_has_no_vip_to_remove() {
     let mut bench = stopped();
     report_vip_presence(&mut bench, false);
     assert!(bench.has_request(Kind::HandOver) && !bench.has_request(Kind::Vacate));
 }
 
 #[test]
-fn session_is_kept_alive_while_waiting_for_vip_manager() {
+fn leader_keeps_session_alive_while_waiting_for_vip_manager_to_remove_the_vip() {
     let mut bench = stopped();
     report_vip_presence(&mut bench, true);
     bench.advance(ms(500));
@@ -75,7 +75,7 @@ fn session_is_kept_alive_while_waiting_for_vip_manager() {
 }
 
 #[test]
-fn leader_destroys_its_session_if_it_cannot_mark_key_vacant_before_handover() {
+fn leader_destroys_its_session_if_it_cannot_clear_its_name_from_lock_key_on_shutdown() {
     let mut bench = stopped();
     report_vip_presence(&mut bench, true);
     bench.answer(Kind::Vacate, Err(failure(FailureKind::Unavailable)));

@@ -213,7 +213,7 @@ fn leader_survives_store_outage_while_all_voters_reply() {
 /// Otherwise the process might exit before its last group gets a handover permit, and leave that
 /// group's VIP behind.
 #[test]
-fn leader_stopping_during_store_outage_steps_down_without_waiting_for_its_turn() {
+fn leader_shutting_down_in_store_outage_steps_down_without_a_concurrency_permit() {
     let (mut bench, _) = with_support();
     *bench.pacing() = Pacing::SEVERAL;
     bench.step(Event::Stop);
@@ -322,7 +322,7 @@ fn leader_uses_new_peer_address_of_a_reinstalled_host() {
 }
 
 #[test]
-fn leader_writes_no_voter_list_if_a_candidate_cannot_extend_leases() {
+fn leader_writes_no_voter_list_if_any_candidate_lacks_support_for_heartbeat_replies() {
     let mut bench = Bench::leading(vouching(), vec![ours(), voter(2), candidate("old", 0)]);
     bench.advance(ms(350));
     bench.step(vouches(2, bench.now));
@@ -337,7 +337,7 @@ fn leader_writes_no_voter_list_if_a_candidate_cannot_extend_leases() {
 }
 
 #[test]
-fn host_running_raft_leader_is_not_chosen_as_voter_if_another_host_replies() {
+fn leader_prefers_to_rely_on_heartbeat_replies_from_hosts_not_running_the_raft_leader() {
     for (others, expected) in [(vec![2, 3], ["web1", "web3"]), (vec![2], ["web1", "web2"])] {
         let mut bench = Bench::leading(vouching(), all());
         bench.advance(ms(350));
@@ -463,7 +463,7 @@ fn standby_waits_one_lock_delay_after_acknowledging_a_heartbeat() {
 }
 
 #[test]
-fn heartbeat_replies_are_delegated_to_socket_only_while_lock_holder_is_heard() {
+fn socket_task_may_answer_heartbeats_by_itself_only_while_lock_holder_keeps_sending_them() {
     let listening = |options| {
         let mut bench = Bench::with(options, all());
         assert!(!bench.machine.only_vouches(), "it has heard nobody");
@@ -505,7 +505,7 @@ fn non_voter_waits_out_leaders_longest_possible_lease_before_taking_over() {
 
 /// The leader may rely on the newer voter list, whatever the restored store shows.
 #[test]
-fn host_waits_as_non_voter_if_only_an_older_restored_list_names_it() {
+fn restoring_snapshot_with_older_voter_list_does_not_let_a_non_voter_take_over_sooner() {
     let newer = ListNumber(NonZero::new(8).unwrap());
     for (hosts, wait) in [
         ([("web2", 2), ("web3", 3)], UNLISTED_WAIT),
@@ -535,7 +535,7 @@ fn host_waits_as_non_voter_if_only_an_older_restored_list_names_it() {
 /// The restored store has forgotten the voter list, so no list guards the lock that replaces the
 /// missing key.
 #[test]
-fn non_voter_keeps_waiting_when_lock_key_is_deleted() {
+fn deleting_lock_key_does_not_let_a_non_voter_take_over_sooner() {
     let mut bench = Bench::with(vouching(), all());
     bench.answer(Kind::Watch, Ok(Answer::Lock(guarded(21, "theirs", NUMBER))));
     let shows = |bench: &mut Bench, read: LockRead| {
@@ -559,7 +559,7 @@ fn non_voter_keeps_waiting_when_lock_key_is_deleted() {
 /// The store was restored, and the key has changed since. So the key's index is higher than any
 /// before, but it refers to a voter list from the snapshot.
 #[test]
-fn older_voter_list_does_not_shorten_takeover_wait_of_non_voter() {
+fn host_missing_from_newest_voter_list_cannot_take_over_sooner_by_using_an_older_list() {
     let newer = ListNumber(NonZero::new(8).unwrap());
     let mut bench = Bench::with(vouching(), all());
     show_voters(&mut bench, 20, newer, &[("web2", 2), ("web3", 3)]);
@@ -583,7 +583,7 @@ fn older_voter_list_does_not_shorten_takeover_wait_of_non_voter() {
 }
 
 #[test]
-fn unhealthy_voter_frees_lock_for_other_hosts() {
+fn unhealthy_host_frees_dead_leaders_lock_without_acquiring_it() {
     let mut bench = after_a_loss(&[("web2", 2), ("web1", 1)]);
     bench.step(Event::Health(Health::Bad("disk full".into())));
     bench.advance(D);
@@ -617,7 +617,7 @@ fn standby_stops_extending_lease_of_leader_without_session_after_grace_period() 
 }
 
 #[test]
-fn standby_relinks_voter_list_to_lock_after_key_is_overwritten_or_deleted() {
+fn standby_keeps_reference_to_voter_list_when_repairing_overwritten_or_deleted_lock_key() {
     for read in [missing(9), left(9, "by hand", None)] {
         let mut bench = after_a_loss(&[("web2", 2), ("web3", 3)]);
         bench.answer(Kind::Watch, Ok(Answer::Lock(read.clone())));
@@ -641,7 +641,7 @@ fn standby_relinks_voter_list_to_lock_after_key_is_overwritten_or_deleted() {
 /// A sessionless leader's heartbeats still ask this host to vouch. A process with several groups
 /// delivers to each group only the heartbeats of the leader that `listens_to` returns.
 #[test]
-fn voter_keeps_listening_to_leader_after_both_sessions_end() {
+fn standby_still_accepts_heartbeats_after_its_own_and_the_leaders_session_have_ended() {
     let mut bench = Bench::with(vouching(), all());
     let theirs = SessionId::new("theirs");
     bench.answer(Kind::Watch, Ok(Answer::Lock(guarded(7, "theirs", NUMBER))));

@@ -489,7 +489,7 @@ mod tests {
     use crate::election::voters::VoterKind;
 
     #[test]
-    fn lease_is_extended_from_oldest_voter_reply_once_voter_list_is_stored() {
+    fn extended_lease_starts_at_time_of_oldest_voter_reply_once_voter_list_is_stored() {
         let (params, own) = (web1(), SessionId::new("ours"));
         let basis = ListBasis {
             obstacle: None,

@@ -119,7 +119,7 @@ mod tests {
     use crate::election::machine::tests::fixtures::*;
 
     #[test]
-    fn switching_to_long_lease_does_not_exceed_maximum_time_without_store() {
+    fn lengthening_lease_does_not_let_leader_exceed_time_limit_for_leading_without_store() {
         let seconds = Duration::from_secs;
         let long = LeaseParams::managed(seconds(3), seconds(10))
             .with_fence()

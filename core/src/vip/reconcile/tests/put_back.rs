@@ -50,7 +50,7 @@ fn leader_restores_vip_without_stepping_down_when_its_own_address_returns() {
 }
 
 #[test]
-fn leader_tolerates_loss_of_its_own_address_for_lock_delay_or_carrier_delay() {
+fn leader_tolerates_losing_its_own_ip_for_the_longer_of_lock_delay_and_carrier_delay() {
     for (lock_delay, waits) in [(250, 300), (850, 850), (2_000, 2_000)] {
         let mut world = emptied(lock_delay);
         world.advance(ms(waits - 10));
@@ -98,7 +98,7 @@ fn vip_stays_up_if_only_host_address_is_lost() {
 /// An address that seems to be the host's own may be another VIP of the keepalived that is being
 /// replaced, and so never return.
 #[test]
-fn first_add_does_not_wait_for_host_address() {
+fn vip_is_added_initially_even_if_interface_has_lost_its_own_ip_address() {
     let mut world = World::new();
     world.has_own_address = true;
     world.settle();

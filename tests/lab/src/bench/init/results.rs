@@ -123,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn table_shows_errors_and_missing_failovers() {
+    fn results_table_shows_runs_that_errored_and_runs_in_which_failover_never_happened() {
         let cells = |runs: &[Option<Cost>]| line(Row::DeadPort, "x", runs)[2..6].join(" | ");
         let [quick, slow, never] = [Some(1000), Some(3000), None].map(cost).map(Some);
         assert_eq!(
@@ -135,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn benchmark_accepts_missing_failover_when_store_has_lost_quorum() {
+    fn benchmark_run_without_failover_passes_if_store_has_lost_quorum() {
         assert!(cost(None).passes(Row::CrashWithoutWitness));
         assert!(!cost(None).passes(Row::RebootWithoutWitness));
         let doubled = Cost {

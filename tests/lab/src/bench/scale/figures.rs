@@ -394,7 +394,7 @@ mod tests {
     }
 
     #[test]
-    fn standby_memory_is_computed_from_largest_run_that_had_a_standby() {
+    fn standby_memory_per_group_is_taken_from_run_with_most_groups_that_included_a_standby() {
         let shared = Row {
             is_shared: true,
             standing_by: None,

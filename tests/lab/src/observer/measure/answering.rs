@@ -172,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn host_that_has_vip_and_stops_replying_is_reported_as_muted() {
+    fn host_that_has_vip_is_considered_unresponsive_while_it_does_not_answer_pings() {
         let clock = Clock(Instant::now());
         let questions = questions(&clock, 30);
         let answered = series(&clock, "a", (0..=5).chain(20..=21));
@@ -187,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn host_is_not_reported_as_muted_while_no_pings_are_sent() {
+    fn host_is_not_considered_unresponsive_while_no_pings_are_sent_to_it() {
         let clock = Clock(Instant::now());
         let tenures = [clock.span("a", 0, None)];
         let delayed = [0, 10, 20, 200, 210].map(|at| clock.at(at));

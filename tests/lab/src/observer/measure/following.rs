@@ -144,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn reconnecting_to_old_host_counts_as_misrouted_only_after_its_vip_is_removed() {
+    fn client_reaching_old_leader_counts_as_error_only_after_vip_has_left_that_host() {
         let clock = Clock(Instant::now());
         let back = |at| [(1, 0, Some("a")), (12, 0, None), (at, 0, Some("a"))];
         let misled = |at| follow(&clock, &contacts(&clock, &back(at))).misled;

@@ -67,7 +67,7 @@ fn week(event: Event) -> Record {
 }
 
 #[test]
-fn simulated_week_fails_if_status_reports_break_any_accuracy_rule() {
+fn soak_test_fails_on_too_many_false_alarms_on_wrong_advice_or_on_too_few_samples() {
     let with = |count, said| {
         let mut week = week(PAUSE);
         week.statements[..count].fill(said);
@@ -112,7 +112,7 @@ fn simulated_week_fails_if_an_event_fails_or_client_is_never_served() {
 }
 
 #[test]
-fn down_status_counts_as_false_alarm_only_while_vip_is_steadily_served() {
+fn down_status_counts_as_wrong_only_if_vip_was_reachable_during_and_just_before_the_query() {
     for (during, is_false) in [
         (13_000..19_000, true),
         (12_999..19_000, false),
@@ -131,7 +131,7 @@ fn down_status_counts_as_false_alarm_only_while_vip_is_steadily_served() {
 }
 
 #[test]
-fn status_must_be_ready_after_grace_period_and_during_packet_loss() {
+fn non_ready_status_is_excused_only_during_or_shortly_after_a_disruptive_event() {
     for (event, during, is_due) in [
         (PAUSE, 9000..9999, true),
         (PAUSE, 9000..10_001, false),
@@ -150,7 +150,7 @@ fn status_must_be_ready_after_grace_period_and_during_packet_loss() {
 }
 
 #[test]
-fn advice_in_status_is_flagged_unless_allowlisted_for_the_current_event() {
+fn status_advice_counts_as_wrong_unless_listed_as_harmless_for_the_injected_event() {
     let restart = Event::Restart(Role::Standby);
     let start = "lb2 is up, so start vip-elector there, or run `vip-elector status` there if it \
                  is already running";
@@ -189,7 +189,7 @@ fn advice_in_status_is_flagged_unless_allowlisted_for_the_current_event() {
 }
 
 #[test]
-fn report_groups_verdicts_that_differ_only_in_numbers() {
+fn report_merges_status_messages_that_differ_only_in_numbers() {
     let mut week = week(PAUSE);
     week.statements = [11_000, 14_500]
         .map(|asked| says("at-risk", "mend it", asked..asked + 1))

@@ -140,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn first_handover_for_failing_check_uses_shortest_delay() {
+    fn unhealthy_leader_hands_over_after_minimum_delay_if_previous_leader_was_healthy() {
         let skew = after('a', &[(0, "ab"), (1, "AB")]);
         assert_eq!(skew.wait(Some(seconds(10))), SHORTEST_WAIT);
         assert_eq!(skew.wait(None), SHORTEST_WAIT);
@@ -173,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn check_interval_estimate_ignores_failure_whose_start_was_not_seen() {
+    fn health_check_interval_is_not_estimated_from_a_failure_already_present_at_startup() {
         assert_eq!(after('A', &[(0, "AB"), (1, "aB")]).wait(None), seconds(31));
     }
 }

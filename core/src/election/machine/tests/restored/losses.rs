@@ -70,7 +70,7 @@ fn restore_of_deleted_key_is_detected_even_after_key_was_recreated() {
 }
 
 #[test]
-fn restore_is_detected_by_read_sent_before_key_was_recreated() {
+fn host_does_not_lead_on_a_read_that_shows_a_deleted_lock_key_restored_from_snapshot() {
     let leads = [held(20, "ours"), overwritten(20)].map(|back| {
         let mut bench = Bench::standby(LeaseParams::managed(D, T));
         bench.answer_read(held(9, "theirs"));

@@ -12,7 +12,7 @@ use crate::regressions::{assert_stays_right, host, ms, schedule};
 /// The agent reports the liveness check as critical at 11.2 s, just as the daemon refreshes it. The
 /// daemon is killed only after its session has ended, so the split brain is excused as hazard H1.
 #[test]
-fn invariant_check_tolerates_split_brain_if_session_ended_before_daemon_was_killed() {
+fn checker_allows_split_brain_when_daemon_is_killed_just_after_losing_its_session() {
     let hosts = [
         HostPlan {
             direct: None,
@@ -49,7 +49,7 @@ fn invariant_check_tolerates_split_brain_if_session_ended_before_daemon_was_kill
 /// Host 0 misses both its successor and the restore, which is hazard H12. The resulting split brain
 /// must stay excused when the store then loses its data.
 #[test]
-fn split_brain_tolerated_after_restore_is_still_tolerated_after_data_loss() {
+fn checker_keeps_allowing_split_brain_caused_by_restore_when_store_then_loses_its_data() {
     let hosts = [bare_host(0), bare_host(1)];
     let faults = [
         (8_000, 15_000, Fault::Restore),
@@ -78,7 +78,7 @@ fn allowed_outage_includes_ttl_of_orphaned_session() {
 /// After a quorum warning, the leader lists only itself as voter, and is frozen beyond its lease.
 /// Its next lease comes from a new lock confirmation, so it is no violation.
 #[test]
-fn invariant_check_accepts_new_lease_of_frozen_leader_that_has_no_other_voters() {
+fn checker_allows_leader_without_voters_to_get_new_lease_from_store_after_a_freeze() {
     let hosts = [0, 1, 2].map(|number| HostPlan {
         lock_delay: ms(2_000),
         direct: Some(ms(2_000)),

@@ -32,7 +32,7 @@ fn simulation_tolerates_outage_if_lock_holder_gets_no_store_responses() {
 /// The restarted daemon refreshes the liveness check of the old session, which it does not know of,
 /// and which no candidate entry names.
 #[test]
-fn simulation_tolerates_outage_if_raft_elections_keep_orphaned_session_alive() {
+fn checker_allows_outage_while_repeated_raft_elections_keep_old_session_from_expiring() {
     let hosts = [0, 1, 2].map(|number| HostPlan {
         liveness_ttl: Some(ms(3_000)),
         ..bare_host(number)

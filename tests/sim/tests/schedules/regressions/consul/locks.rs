@@ -47,7 +47,7 @@ fn leader_assumes_that_rejected_write_of_voter_list_may_have_been_committed() {
 /// An overwrite removes the lock's reference to its voter list, and the write of a new list with a
 /// short lock-delay is delayed. The bug: the restarted leader found no list, and took a long lease.
 #[test]
-fn delayed_voter_list_causes_no_split_brain_after_lock_overwrite() {
+fn no_split_brain_when_lock_key_is_overwritten_and_leaders_store_writes_are_slow() {
     let hosts = [host(0), host(1)];
     let faults = [
         (10_000, 10_000, Fault::Overwrite),
@@ -74,7 +74,7 @@ fn standby_waits_long_lock_delay_after_lock_overwrite() {
 /// The dead leader's session ends only after the operator's clean-up, and no voter list shows that
 /// the overwritten key was a lock. The bug: no host ever took the lock.
 #[test]
-fn overwritten_lock_is_acquired_after_its_session_ends() {
+fn manually_overwritten_lock_key_is_acquired_once_dead_leaders_session_ends() {
     let hosts = [0, 1].map(|number| HostPlan {
         denied: Some(Feature::Candidates),
         liveness_ttl: None,
@@ -90,7 +90,7 @@ fn overwritten_lock_is_acquired_after_its_session_ends() {
 /// The replacement host never sees the lock flag, only that a candidate's session holds the key.
 /// The bug: it did not take the key after that session had ended.
 #[test]
-fn replacement_host_recognises_and_acquires_overwritten_lock() {
+fn newly_installed_host_acquires_lock_key_that_was_manually_overwritten_before_it_started() {
     let hosts = [HostPlan {
         liveness_ttl: None,
         ..host(0)

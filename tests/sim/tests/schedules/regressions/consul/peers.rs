@@ -11,7 +11,7 @@ use crate::regressions::{assert_stays_right, calm, host, ms, schedule};
 /// The leader gets no store responses, but its renewals arrive, so it neither hands over nor loses
 /// its session. The bug: it kept the VIP with unknown health although another host was healthy.
 #[test]
-fn leader_without_store_responses_steps_down_for_healthy_host() {
+fn leader_that_gets_no_replies_from_consul_gives_up_vip_if_another_host_is_healthy() {
     let hosts = [0, 1].map(|number| HostPlan {
         has_check_id: true,
         ..shipped_host(number)
@@ -23,7 +23,7 @@ fn leader_without_store_responses_steps_down_for_healthy_host() {
 /// A watch shows host 0 the result of its fast takeover before the response arrives. The bug: with
 /// the voter list gone, host 0 also destroyed the old leader's session.
 #[test]
-fn leader_is_not_deposed_twice_if_watch_precedes_takeover_response() {
+fn takeover_does_not_also_destroy_old_session_when_watch_event_arrives_before_response() {
     let hosts = [
         HostPlan {
             direct: Some(ms(2_000)),
@@ -70,7 +70,7 @@ fn deposed_leader_with_dead_network_link_does_not_reacquire_lock() {
 /// The leader's port receives but does not send. The bug: it took its successor's heartbeats as
 /// evidence that the port works, so preemption gave it the lock back.
 #[test]
-fn deposed_leader_whose_link_can_only_receive_does_not_preempt() {
+fn former_leader_does_not_reclaim_lock_while_it_can_receive_packets_but_not_send_them() {
     let hosts = [0, 1, 2].map(|number| HostPlan {
         lock_delay: ms(2_000),
         priority: if number == 0 { 2 } else { 0 },
@@ -100,7 +100,7 @@ fn deposed_leader_with_dead_network_link_does_not_busy_loop() {
 /// leader. The bug: it assumed that it knew its group, and ignored probe replies from that store's
 /// next leader.
 #[test]
-fn host_moved_to_new_store_still_detects_that_old_stores_leader_has_vip() {
+fn host_migrated_to_new_store_detects_that_vip_is_still_held_by_host_using_old_store() {
     let hosts = [
         host(0),
         host(1),

@@ -67,7 +67,7 @@ fn host_that_notices_restore_distrusts_restored_voter_list() {
 /// Host 2 is removed from the voter list after the snapshot, and misses the restore because the
 /// leader's session then ends. The bug: it waited only as long as a voter.
 #[test]
-fn host_dropped_from_voter_list_does_not_lead_early_after_unnoticed_restore() {
+fn former_voter_does_not_take_over_early_when_snapshot_restore_lists_it_as_voter_again() {
     let hosts = [host(0), host(1), host(2)];
     let faults = [
         (8_000, 16_000, Fault::Restore),

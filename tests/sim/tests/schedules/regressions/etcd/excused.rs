@@ -7,7 +7,7 @@ use super::*;
 /// ends at the same index. It resumes after its wait is over, and takes the lock with that index
 /// before reading anything (hazard H12).
 #[test]
-fn simulation_tolerates_split_brain_if_restore_makes_etcd_reuse_lock_index() {
+fn checker_allows_split_brain_if_etcd_reuses_a_revision_number_after_snapshot_restore() {
     let hosts = [bare_host(0), bare_host(1)];
     let faults = [
         (2_000, 6_000, Fault::Restore),

@@ -7,7 +7,7 @@ use super::*;
 /// treated that read as the newest state, and so did not excuse host 0's acquire with a reused
 /// index.
 #[test]
-fn reordered_read_causes_no_false_violation_when_etcd_reuses_an_index() {
+fn checker_recognises_reused_etcd_revision_even_if_a_read_arrives_out_of_order() {
     let hosts = [0, 1].map(|number| HostPlan {
         lock_delay: ms(1_500),
         ..bare_host(number)
@@ -45,7 +45,7 @@ fn allowed_takeover_time_accounts_for_minimum_etcd_ttl() {
 /// Host 1 cannot know host 0's lock-delay, leads too early, and releases the lock. The checker's
 /// bug: it blamed host 2 for trusting that release.
 #[test]
-fn tolerated_split_brain_causes_no_false_violation_when_lock_is_passed_on() {
+fn checker_does_not_blame_next_leader_for_split_brain_that_it_has_already_allowed() {
     let hosts = [
         HostPlan {
             lock_delay: ms(6_000),
@@ -73,7 +73,7 @@ fn tolerated_split_brain_causes_no_false_violation_when_lock_is_passed_on() {
 /// The split brain of hosts 0 and 2 is excused, because host 0's voter list was deleted. The
 /// checker's bug: it dropped the excuse when host 0 added its removed VIP again.
 #[test]
-fn tolerated_split_brain_causes_no_false_violation_when_old_leader_re_adds_vip() {
+fn checker_keeps_allowing_an_unavoidable_split_brain_when_old_leader_adds_vip_again() {
     let hosts = [
         host(0),
         host(1),
@@ -94,7 +94,7 @@ fn tolerated_split_brain_causes_no_false_violation_when_old_leader_re_adds_vip()
 /// Host 1 loses its candidate entry in a takeover, and so gets no heartbeats. Its watch stays at an
 /// unreachable member until it has deposed host 0, which happens only in the model.
 #[test]
-fn deposing_leader_because_watch_is_stuck_causes_no_false_violation() {
+fn checker_accepts_takeover_by_host_whose_watch_is_stuck_on_unreachable_etcd_member() {
     let hosts = [
         HostPlan {
             starts: ms(1_000),
@@ -115,7 +115,7 @@ fn deposing_leader_because_watch_is_stuck_causes_no_false_violation() {
 /// checker's bug: it assumed that host 0 already knew a watch response that it handled only
 /// afterwards.
 #[test]
-fn watch_response_processed_after_acquire_causes_no_false_violation() {
+fn checker_accepts_lock_acquisition_made_before_host_has_processed_a_pending_watch_event() {
     let hosts = [
         HostPlan {
             lock_delay: ms(12_000),
@@ -143,7 +143,7 @@ fn watch_response_processed_after_acquire_causes_no_false_violation() {
 /// a voter list with an index that etcd has forgotten (hazard H12). The checker's bug: it assumed
 /// that host 0 already knew the confirmation, because that had arrived.
 #[test]
-fn lock_read_processed_after_voter_list_write_causes_no_false_violation() {
+fn checker_accepts_write_made_after_restore_before_host_has_processed_a_pending_read() {
     let hosts = [0, 1].map(|number| HostPlan {
         direct: Some(ms(2_000)),
         liveness_ttl: Some(ms(4_000)),

@@ -41,7 +41,7 @@ fn lock_delay_restarts_when_a_different_abandoned_lock_has_the_same_index() {
 /// is cut off before its next confirmation. The bug: host 0, which is not a voter, waited only one
 /// lock-delay.
 #[test]
-fn non_voter_keeps_long_wait_after_overwrite_and_data_loss() {
+fn host_that_is_not_a_voter_does_not_take_over_early_after_lock_overwrite_and_data_loss() {
     let hosts = [
         HostPlan {
             starts: ms(1_500),
@@ -62,7 +62,7 @@ fn non_voter_keeps_long_wait_after_overwrite_and_data_loss() {
 /// The snapshot has no voter list, and host 1 keeps leading because its voter, host 2, extends its
 /// lease. The bug: host 0 ended its long wait when it found the key missing.
 #[test]
-fn key_deletion_after_restore_does_not_end_non_voter_wait() {
+fn host_that_is_not_a_voter_keeps_waiting_to_take_over_if_keys_are_deleted_after_restore() {
     let hosts = [
         HostPlan {
             starts: ms(1_500),
@@ -107,7 +107,7 @@ fn old_key_left_after_partial_deletion_is_not_mistaken_for_new_leader() {
 /// A frozen etcd member holds back host 1's first acquire until a restore has made it valid again.
 /// The bug: host 1, which is not a voter, assumed that the old leader had been waited out.
 #[test]
-fn wait_after_restore_continues_when_own_delayed_acquire_succeeds() {
+fn host_still_waits_out_old_leader_if_its_delayed_lock_request_succeeds_after_restore() {
     let hosts = [
         HostPlan {
             liveness_ttl: None,
@@ -137,7 +137,7 @@ fn wait_after_restore_continues_when_own_delayed_acquire_succeeds() {
 /// Host 0's first acquire is lost, so a later handover looks as if a restore had let that acquire
 /// through. The bug: later leaders did not end host 0's ten-minute wait.
 #[test]
-fn wait_caused_by_mistaking_handover_for_restore_ends_once_another_host_leads() {
+fn host_that_wrongly_suspects_a_snapshot_restore_stops_waiting_once_another_host_leads() {
     let hosts = [host(0), host(1), host(2)];
     let faults = [
         (2_900, 3_200, cut_from_etcd(0)),
@@ -154,7 +154,7 @@ fn wait_caused_by_mistaking_handover_for_restore_ends_once_another_host_leads() 
 /// Host 1 takes over, and a restore gives the lock back to host 0. The bug: while waiting for host
 /// 1's lease to end, host 0 kept extending it as a voter.
 #[test]
-fn standby_stops_extending_leaders_lease_when_restore_gives_it_the_lock() {
+fn standby_that_regains_lock_through_snapshot_restore_stops_extending_leaders_lease() {
     let hosts = [host(0), host(1)];
     let faults = [
         (7_000, 12_000, Fault::Restore),
@@ -167,7 +167,7 @@ fn standby_stops_extending_leaders_lease_when_restore_gives_it_the_lock() {
 /// Host 0's watches are lost, so it sees its successor only in a consistent read. The bug: when the
 /// last deletion made it read its restored lock, it led at once.
 #[test]
-fn former_leader_does_not_lead_at_once_when_restore_returns_lock_it_had_lost() {
+fn former_leader_waits_before_leading_when_snapshot_restore_makes_it_lock_holder_again() {
     let hosts = [
         HostPlan {
             lock_delay: ms(6_000),
@@ -206,7 +206,7 @@ fn former_leader_does_not_release_restored_lock_on_stop() {
 /// The leader loses contact with its voter and switches to a long lease. A restore then brings back
 /// its voter list for a fast takeover. The bug: the voter took over after the short lock-delay.
 #[test]
-fn restoring_old_voter_list_does_not_allow_fast_takeover_during_long_lease() {
+fn standby_does_not_take_over_early_when_snapshot_restore_brings_back_shorter_lock_delay() {
     let hosts = [host(0), host(1)];
     let faults = [
         (7_000, 9_000, Fault::Restore),

@@ -5,7 +5,7 @@ use super::*;
 /// Host 1's restarted daemon has never seen host 0 hold the lock. The bug: it refused to extend
 /// host 0's lease while the lock was vacant, but did so again once host 2 held the lock.
 #[test]
-fn restarted_voter_does_not_extend_lease_after_voter_list_deletion() {
+fn restarted_host_does_not_extend_old_leaders_lease_after_voter_list_is_deleted() {
     let hosts = [
         HostPlan {
             direct: None,
@@ -36,7 +36,7 @@ fn restarted_voter_does_not_extend_lease_after_voter_list_deletion() {
 /// contact with its voter just before a non-voter may lead. The bug: it switched back to a long
 /// lease, which lasted beyond that time.
 #[test]
-fn switching_to_long_lease_does_not_exceed_maximum_time_without_store() {
+fn leader_cut_off_from_store_does_not_lengthen_its_lease_past_the_time_others_may_lead() {
     let hosts = [host(0), host(1)];
     let faults = [
         (8_000, 9_700, cut_heartbeats(0, 1)),
