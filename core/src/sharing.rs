@@ -262,8 +262,10 @@ impl Sharing {
         core::mem::take(&mut self.answers)
     }
 
-    /// Returns the result of a session creation, a session renewal or a refresh of the liveness
-    /// check, if the result is known without a request.
+    /// Tries to answer a call from a cached result, without contacting the store. This works for
+    /// three kinds of call: creating a session, renewing it, and refreshing its liveness check.
+    /// Another group may just have made the same call, and its result then serves this group too. A
+    /// recent refusal to create a session is reused in the same way.
     fn known_or_refused(
         &mut self,
         group: LocalGroupId,

@@ -214,9 +214,11 @@ impl Address {
         self.valid.is_none_or(|left| left > longest)
     }
 
-    /// Returns whether `other` is the same apart from changes that a routine refresh causes. The
-    /// creation time is ignored. Remaining lifetimes count as equal if both are at most 15 s, or
-    /// both are longer.
+    /// Returns whether `other` is the same address with the same settings, ignoring what a routine
+    /// refresh changes.
+    ///
+    /// The creation time and the exact remaining lifetime are ignored. But it does matter whether
+    /// the lifetime is over 15 s, which is longer than any finite lifetime that this crate sets.
     pub(crate) fn is_like(&self, other: &Self) -> bool {
         let without_time = |one: &Self| Self {
             valid: Some(Duration::ZERO).filter(|_| !one.outlasts_leases()),

@@ -268,8 +268,9 @@ struct Listing {
     filter: Vec<u8>,
 }
 
-/// The message type `TCPDIAG_GETSOCK`. The next three constants are the size of its request
-/// (`struct inet_diag_req`), and the offsets of the port and state fields in it.
+/// Constants for the netlink request that lists TCP connections. In order: its message type
+/// (`TCPDIAG_GETSOCK`), the size of its `struct inet_diag_req`, and the byte offsets of that
+/// struct's port and state fields.
 const LISTING: u16 = 18;
 const LISTING_LENGTH: usize = 60;
 const LISTING_PORT: usize = 4;

@@ -59,8 +59,11 @@ pub struct Fence {
     ruleset: Ruleset,
     renewals: Renewals,
     watch: Watch,
-    /// The VIP that the kernel last refused to add to the fence, with its interface. When the fence
-    /// is restored, the operation is retried with a test address of the same family.
+    /// The last VIP that could not be added to the nftables sets, and its interface.
+    ///
+    /// If this is set, `restore` must also check that adding works again. It does so with a dummy
+    /// address of the same family, because another failure with the real VIP would block its
+    /// traffic.
     refused: Mutex<Option<(Link, IpAddr)>>,
 }
 
@@ -189,11 +192,13 @@ impl Fence {
         })
     }
 
-    /// Renews a VIP's lease for at most `left()`. Returns false if the VIP may already be muted,
-    /// which a renewal cannot undo; use [`Fence::hold`] for that.
+    /// Lets a VIP's packets pass for at most `left()` from now. After that time, nftables drops
+    /// them. Returns false if it may already be dropping them. This method cannot undo that, but
+    /// [`Fence::hold`] can.
     ///
     /// `left` is called right before and after the renewal is sent. One renewal lasts at most 15 s.
-    /// With less than 20 ms left, the VIP is muted within 20 ms.
+    /// The shortest supported timeout is 20 ms, so with less time left the renewal fails, and the
+    /// dropping starts within 20 ms.
     ///
     /// # Errors
     ///
@@ -205,8 +210,9 @@ impl Fence {
             .map_err(|source| Error::refused(Operation::Renew(address), source))
     }
 
-    /// Renews a VIP's lease, and unmutes the VIP if it is muted. Returns false if no lease time is
-    /// left or the fence's rules are gone.
+    /// Lets a VIP's packets pass for at most `left()` from now, even if its lease had expired and
+    /// nftables was already dropping them. Returns false if no lease time is left, or if the
+    /// nftables rules are gone.
     ///
     /// # Errors
     ///
@@ -279,9 +285,9 @@ impl Fence {
     pub fn restore(&self, held: &[(Link, IpAddr, Duration)]) -> Result<(), Error> {
         let start = Instant::now();
         self.ruleset.make(|| Operation::RestoreFence)?;
-        // If the kernel refused to add a VIP to the fence earlier, check that adding works again;
-        // intact rules alone do not prove that. Use a test address, because a failure with the real
-        // VIP would block its traffic.
+        // If an earlier attempt to add a VIP to the nftables sets failed, test that adding works
+        // now. Recreating the rules may not have fixed the cause. Use a dummy address for the test,
+        // because a failure with the real VIP would block its traffic.
         let refused = self.refused().take();
         if let Some((link, address)) = refused {
             let stand_in = self_test::stand_in(&self.ruleset.commits, address);

@@ -46,11 +46,9 @@ pub struct Standing {
     /// Whether this host became the leader because the VIP did not answer probes while the previous
     /// leader had it.
     pub came_unanswered: bool,
-    /// Whether this host has a reason not to ask for leadership back, whatever its priority:
-    ///
-    /// - its configured VIPs differ from those of other hosts;
-    /// - it cannot reach the store; or
-    /// - it last stopped leading because other hosts could not reach the VIP on it.
+    /// Whether this host must not ask for leadership back, whatever its priority. True if its
+    /// configured VIPs differ from those of other hosts, if it cannot reach the store, or if it
+    /// last stopped leading because other hosts could not reach the VIP on it.
     pub is_in_doubt: bool,
     /// Whether the leader may refuse a switchover, which happens if it relies on vip-manager and
     /// vip-manager does not remove the VIP. Every attempt briefly removes the leader's name from
@@ -75,9 +73,10 @@ impl Standing {
             address_answers: status.address_answers,
             came_unanswered: status.came_unanswered,
             is_in_doubt: status.mismatch.is_some()
-                // While the store is unreachable, this host cannot tell whether the leader still
-                // exists. If the group has lost its leader and its key, a switchover request that
-                // names this host would let it skip the safety wait of a new key's first leader.
+                // Request no switchover while the store is unreachable, because the leader and the
+                // lock's key may be gone by now. Without that key, a host must first probe the VIP
+                // for a while to be sure that it is unused. A switchover request that names this
+                // host could let it skip that safety check.
                 || problem.is_some_and(|problem| problem.kind == FailureKind::Unavailable)
                 || matches!(status.step_down_reason, Some(StepDownReason::Unanswered(_))),
             ..Self::default()

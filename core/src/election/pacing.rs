@@ -62,16 +62,19 @@ pub struct Pacing {
     /// Whether a stopping host deletes the key that advertises it as running but unable to lead
     /// (its member entry). If not, the leader deletes the key, which lets the host stop sooner.
     pub deletes_member_entry: bool,
-    /// How long a host that was asked to stop may keep replying to the leader's heartbeats as a
-    /// voter; `None` for no delay. Stopping all groups of a host slows the store down. The delay
-    /// lets a leader with a short lease switch to a long one first, which tolerates a slow store.
+    /// The longest time by which a standby delays its shutdown, while it keeps replying to the
+    /// leader's heartbeats. `None` if it stops at once.
+    ///
+    /// Stopping all groups of a host slows the store down. The delay gives a leader with a short
+    /// lease time to switch to a long one, which tolerates a slow store.
     pub stop_notice: Option<Duration>,
 
     /// Whether the process's socket sends one heartbeat for all groups.
     pub shares_heartbeats: bool,
-    /// If set, the process's shared socket repeats the group's heartbeat, and the group's state
-    /// machine issues a new one only at about this interval. The state machine also gets only some
-    /// of the heartbeats that arrive from other hosts.
+    /// If set, the group's state machine produces a heartbeat only at about this interval, to save
+    /// CPU time. In between, the socket that all groups share sends the group's heartbeats on its
+    /// behalf. That socket also passes only some of the incoming heartbeats on to the state
+    /// machine.
     pub own_beat_interval: Option<Duration>,
     /// Whether the group takes part in vouching, if the host supports it. As a standby, the host
     /// then promises the leader not to take the lock. As the leader, it extends its lease by such

@@ -19,13 +19,15 @@ pub struct GroupId(pub u64);
 /// The result of probing the other machines on the VIP's network.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Neighbours {
-    /// Another machine replied at this instant, but the leader's host did not.
+    /// At this instant, some machine on the network replied to this host's probe. The leader's host
+    /// did not reply.
     Others(Timestamp),
     /// The leader's host replied, so the host is up, even if its daemon is not.
     LeaderHost,
     /// None of the machines that replied recently replies now.
     NoReplies,
-    /// The leader's host is the only known machine on the network, and it does not reply.
+    /// The leader's host did not reply to this host's probe, and this host knows no third machine
+    /// on the network that it could probe instead.
     Alone,
 }
 

@@ -48,7 +48,8 @@ pub enum PreviousSession {
         /// The session.
         session: SessionId,
     },
-    /// A session that must not lead any more. If it is still alive, it is found and destroyed.
+    /// A session that must never hold the lock again. The new process looks it up in the store, by
+    /// its name or id, and destroys it if it is still alive.
     Leftover {
         /// The session's name.
         name: String,

@@ -68,13 +68,14 @@ pub struct Status {
     /// The session of an earlier daemon process on this host, which is to be destroyed. It was
     /// found because it still holds the key that advertises this host as a candidate.
     pub predecessor: Option<SessionId>,
-    /// The address of another host that has recently used this host's trigger value, such as a
-    /// clone.
+    /// The address of another host that has recently used the same host name in this group, such as
+    /// a cloned VM.
     pub twin: Option<SocketAddr>,
     /// Why a switchover request was refused, if that happened in the last step.
     pub refused_request: Option<String>,
-    /// The reason for a planned handover that this leader called off in the last step, because
-    /// vip-manager did not remove the VIP from this host.
+    /// Set if this leader cancelled a planned handover in the last step, which it does when
+    /// vip-manager fails to remove the VIP from this host. The value is the reason why the handover
+    /// was planned.
     pub refused_move: Option<StepDownReason>,
     /// Set if, in the last step, this host ended the session of an unresponsive leader or took its
     /// lock. Contains that leader, and for how long its heartbeats had been missing.
@@ -95,8 +96,9 @@ pub struct Status {
     pub address_answers: Option<bool>,
     /// How many standbys get no answer from this leader's VIP. `None` if no standby reports that.
     pub unanswered: Option<Unanswered>,
-    /// Whether this host leads because the VIP was unreachable on the previous leader. The VIP is
-    /// then not moved back automatically, but only by an operator.
+    /// Whether this host became the leader because the standbys could not reach the VIP on the
+    /// previous leader. If so, only an operator can move the VIP back; no automatic switchover
+    /// does.
     pub came_unanswered: bool,
     /// Another machine that already answers for the VIP, although the group has never had a leader.
     /// This host does not take the lock while that machine answers.
@@ -131,14 +133,14 @@ impl fmt::Display for Occupant {
 pub struct Mismatch {
     pub ours: Arc<[IpAddr]>,
     pub theirs: Arc<[IpAddr]>,
-    /// Whether the other host is the last leader.
+    /// Whether the host that has the VIPs in `theirs` is the group's most recent leader.
     pub is_with_leader: bool,
 }
 
 /// How many standbys get no answer when they probe the leader's VIP.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Unanswered {
-    /// The number of standbys whose probes go unanswered. At least 1.
+    /// How many standbys probe the leader's VIP and get no reply. At least 1.
     pub silent: usize,
     /// The number of standbys that probe the VIP and report the result.
     pub probing: usize,
@@ -161,8 +163,9 @@ pub enum VoterSupport {
     NoVoters(NoVotersReason),
 }
 
-/// Why a leader does not allow its voters the fast takeover, in which they take its lock after a
-/// short lock-delay. The leader uses the long lease instead, so a failover takes longer.
+/// Why the fast takeover is unavailable. In a fast takeover, a standby takes the lock from an
+/// unresponsive leader after only a short wait. Without it, the leader uses a longer lease, and a
+/// failover takes longer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LongLeaseReason {
     /// Unused: the fence covers every interface.
@@ -175,7 +178,8 @@ pub enum LongLeaseReason {
     SparseVoter,
 }
 
-/// Why no host vouches for a leader.
+/// Why a leader has no voters. Voters are the peers that promise not to take the lock, and so let
+/// the leader keep the VIP during a store outage.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum NoVotersReason {
     /// Vouching is disabled on this host.

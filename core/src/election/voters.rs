@@ -124,9 +124,8 @@ pub enum VoterKind {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ListNumber(pub NonZero<u32>);
 
-/// The list of a leader's voters, as it is kept in the store. Voters are the peers that keep
-/// promising not to take the lock, which lets the leader keep the VIP while the store is
-/// unreachable.
+/// A leader's voter list, as it is kept in the store. A voter is a peer that keeps promising not to
+/// take the lock. Those promises let the leader keep the VIP while the store is unreachable.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Voters {
     /// The number that identifies this list. The lock records the same number while the list is
@@ -157,8 +156,8 @@ pub struct VotersRead {
 }
 
 impl Voters {
-    /// Returns whether the list has a host with this trigger value, machine id and IP address. The
-    /// port is ignored, since it may have changed.
+    /// Returns whether the list has a host with the name `value`, and with this machine id and IP
+    /// address. The port is ignored, since it may have changed.
     pub fn lists(
         &self,
         value: &str,
@@ -173,8 +172,8 @@ impl Voters {
         })
     }
 
-    /// Returns whether the list has a host with this trigger value and machine id. The address is
-    /// ignored, so a clone matches too.
+    /// Returns whether the list has a host with the name `value` and this machine id. The address
+    /// is ignored, so a cloned machine matches too.
     pub fn names(&self, value: &str, machine: Option<MachineId>) -> bool {
         let is_host = |host: &Host| host.value == value && Some(host.machine) == machine;
         self.hosts.iter().any(is_host)

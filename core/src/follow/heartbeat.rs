@@ -13,8 +13,8 @@ pub struct PeerId(pub u64);
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Roster {
     pub listed: Vec<PeerId>,
-    /// The members that Patroni used to list. Their followers may still run, although their Patroni
-    /// has stopped.
+    /// The hosts that have dropped out of Patroni's member list. Patroni has stopped on such a
+    /// host, but vip-elector may still be running there.
     pub former: Vec<PeerId>,
     /// Whether Patroni's member list includes this host. If not, the list may belong to another
     /// cluster, so this host must not keep the VIP on the strength of those members' responses.
@@ -22,13 +22,13 @@ pub struct Roster {
     pub times: Times,
 }
 
-/// How long the two commitments in a heartbeat bind their sender: not to take the VIP, and to hold
-/// it only on short (1 s) leases.
+/// The durations of the two promises that a daemon can make to a peer in a heartbeat. One is "I
+/// will not take the VIP". The other is "if I do hold the VIP, I will use only short (1 s) leases".
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Times {
-    /// How long a follower's promise not to take the VIP lasts (L in the safety argument). It is
-    /// Patroni's `ttl` minus `loop_wait`, so that it ends before Patroni can replace a leader that
-    /// has died, and does not delay that failover.
+    /// How long a daemon's promise not to take the VIP lasts (L in the safety argument). It equals
+    /// Patroni's `ttl` minus `loop_wait`. Patroni cannot replace a dead leader sooner than that, so
+    /// the promise never delays such a failover.
     pub promise: Duration,
     /// The longest expected failover: the time for Patroni to replace a dead leader, plus the new
     /// leader's wait before it adds the VIP. A follower that announces that it uses only short (1
@@ -72,9 +72,11 @@ pub struct Heartbeat {
     pub claim: Claim,
     /// For this long, the sender promises not to take the VIP while the receiver may still hold it.
     pub promise: Duration,
-    /// For this long, the sender commits to short (1 s) leases on the VIP, so that the receiver can
-    /// take over sooner if the sender dies. A longer lease is allowed only if it ends while the
-    /// receiver's own promise not to take the VIP still lasts.
+    /// How long the sender guarantees that any lease that it takes on the VIP is short (1 s). This
+    /// lets the receiver take over sooner if the sender dies.
+    ///
+    /// There is one exception. If the receiver has promised not to take the VIP until some time,
+    /// the sender may take a longer lease that ends before that time.
     pub short_for: Duration,
 }
 

@@ -27,13 +27,12 @@ use crate::election::time::Timestamp;
 /// its lease to the next leader.
 const LINGER: Duration = Duration::from_secs(2);
 
-/// Once some machine has answered a ping of the VIP, this many pings in a row must go unanswered
-/// before this host may add the VIP. One is not enough, because among many pings some reply is
-/// bound to be lost.
+/// How many pings of the VIP in a row must go unanswered before this host may add the VIP, if some
+/// machine has answered earlier. One is not enough, because a single reply may be lost.
 ///
-/// These pings take about 2 s, which must be less than a new leader's wait. Otherwise, if the other
-/// machine dropped the VIP for a moment and began such a wait, both would add the VIP at the same
-/// time.
+/// These pings take about 2 s, which must be less than the time that a new leader waits before it
+/// adds the VIP. Otherwise the other machine could drop the VIP briefly, wait as a new leader, and
+/// add it again just as this host does.
 const SILENT_PINGS: u8 = 8;
 
 #[derive(Debug)]
@@ -41,8 +40,9 @@ enum State {
     Standby,
     Waiting(Wait),
     Holding(Tenure),
-    /// This host has given up the VIP. The lease is no longer extended, and is kept only to be
-    /// handed over.
+    /// This host has given up the VIP, but its lease has not expired yet. It no longer extends the
+    /// lease. If the next leader asks, this host passes the lease on, so that the next leader need
+    /// not wait for it to expire.
     Leaving(Lease),
 }
 
@@ -143,8 +143,8 @@ impl Machine {
         self.abilities.was_holder
     }
 
-    /// Returns whether the given member may still have a lease, and so must be remembered for the
-    /// next process.
+    /// Returns whether the Patroni member `id` may still have the right to hold the VIP. The daemon
+    /// saves such members to disk, so that it still knows about them after a restart.
     pub fn may_have_lease(&self, id: PeerId) -> bool {
         self.peers
             .all
@@ -197,9 +197,10 @@ impl Machine {
     }
 
     pub fn position(&self, now: Timestamp) -> Position {
-        // A stopping process keeps running until it has neither the VIP nor a lease. Its last
-        // heartbeat can then say so, which frees the other followers from their promises not to
-        // take the VIP.
+        // A daemon that was asked to stop keeps running until it has neither the VIP nor a lease.
+        // It can then report that in its last heartbeat. The other hosts may have promised this one
+        // not to take the VIP, and that report lets them take it without waiting for the promises
+        // to expire.
         let lingers = |at| now < at && !self.own(now).is_idle;
         match &self.state {
             _ if self.stops_at.is_some_and(|at| !lingers(at)) => Position::Stopped,
@@ -233,10 +234,10 @@ impl Machine {
         match event {
             Event::DeadlineReached => {}
             Event::Read { sent, seen } => {
-                // Measure how long the read took, because a slow store is read less often. While
-                // this host holds the lease, measure only successful consistent reads. Timeouts
-                // then do not slow the polling, so the lease is extended soon after the store has
-                // elected a new raft leader.
+                // Record how long the read took, because a slow store is polled less often. While
+                // this host has a lease, record that only for successful consistent reads.
+                // Otherwise the timeouts during a raft election would slow the polling down, and
+                // the lease would not be extended promptly when the store is back.
                 let is_measure =
                     self.lease().is_none() || seen.is_some() && !self.is_stale_read(sent);
                 let took = is_measure.then(|| now.since(sent));
@@ -263,10 +264,10 @@ impl Machine {
                 if let Some(peer) = self.peers.all.get_mut(&id) {
                     peer.record_patroni(&self.params, now, sent, answer);
                 }
-                // If another member's Patroni says that it leads, drop a lease that is being
-                // extended without the store, on the other members' word alone. That member's
-                // daemon may not know this host, and would then add the VIP just one lock-delay
-                // after its Patroni began to lead.
+                // Another member's Patroni may say that it leads while this host, unable to read
+                // the store, is extending its lease based only on its peers' responses. Drop the
+                // lease at once in that case. The daemon on that member may not know about this
+                // host, and would then wait only one lock-delay before it adds the VIP.
                 if answer.is_some_and(|answer| answer.confirms_leader())
                     && self.relies_on_promises()
                     && self.params.keeps(Rule::OtherLeaderEndsPromises)
@@ -293,8 +294,9 @@ impl Machine {
             }
             Event::Fence(works) => self.has_fence = works,
             Event::GiveUp => {
-                // If this host has a lease, it is told to give up only because another host has
-                // answered a ping of the VIP. Reset the count of unanswered pings accordingly.
+                // A host with a lease gets this event for only one reason: another host has
+                // answered a ping of the VIP. So the series of unanswered pings starts again from
+                // zero.
                 if self.lease().is_some() {
                     self.silent_pings = 0;
                 }
@@ -328,8 +330,9 @@ impl Machine {
                 });
                 self.abilities.was_holder = false;
                 self.leave();
-                // No follower will request the lease while this host is still Patroni's leader, so
-                // do not linger for a handover.
+                // On shutdown, the daemon normally keeps running briefly, so that the next leader
+                // can ask for its lease. Skip that if Patroni has not chosen another leader,
+                // because no host would ask.
                 if matches!(self.seen(), Some(Seen::Own { .. }) | None) {
                     self.state = State::Standby;
                 }
@@ -343,8 +346,9 @@ impl Machine {
                 self.requests.hurry();
             }
             // This read was not linearizable, so it may show an old state, and must not grant or
-            // extend a lease. Use it only if it shows another leader, which ends the lease, or as
-            // part of a new leader's wait.
+            // extend a lease. It has two safe uses. If it shows another leader, this host gives up
+            // the VIP. If it shows this host as a new leader, it can start or continue the wait
+            // before adding the VIP.
             let may_wait = self.params.is_managed && self.lease().is_none() && !self.inherits;
             match seen {
                 Seen::Other(_) => {}
@@ -437,16 +441,17 @@ impl Machine {
             return None;
         };
         if wait.resumes {
-            // This host's lease expired, but the leader key is unchanged, so the lease may resume
-            // without a full wait. That takes two consistent reads, the second sent after the first
-            // has returned. While the first was in flight, this host may have told the others that
-            // it has no lease.
+            // This host's lease has expired, but Patroni's leader key is unchanged, so the host may
+            // resume without the full wait. One consistent read is not enough for that. While that
+            // read was in flight, this host may have told its peers that it has no lease, and they
+            // may act on that. So require a second read, sent after the first has returned.
             return (wait.key.from <= wait.key.to).then_some(wait.key.to);
         }
         let free_at = self.peers.free_at(wait.span()?, wait.has_key())?;
-        // With a leader key, the new lease counts from the last consistent read. Without one, it
-        // counts from when all other followers reported having no lease, because another host may
-        // have led between two reads that both show no key.
+        // Choose the start of the new lease. If Patroni's leader key exists, use the last
+        // consistent read of that key. If the key is missing, reads prove nothing, because another
+        // host may have led between two of them. Then use the instant at which all other hosts are
+        // known to have had no lease.
         Some(if wait.has_key() { wait.key.to } else { free_at })
     }
 
@@ -456,8 +461,9 @@ impl Machine {
         }
     }
 
-    /// Returns when this host's wait for the VIP is expected to end, or `None` if that cannot be
-    /// predicted. Assumes that the followers that have reported having no lease will not start one.
+    /// Estimates when this host may add the VIP, or returns `None` if that cannot be predicted. The
+    /// estimate is optimistic: if a peer has reported that it has no lease, it is assumed to stay
+    /// without one.
     fn end_of(&self, wait: &Wait) -> Option<Timestamp> {
         if wait.resumes {
             return Some(wait.key.from);
@@ -491,12 +497,13 @@ impl Machine {
         }
     }
 
-    /// Takes over the lease of the previous process on this host, if the kernel reports that its
-    /// VIP is still up (`held`).
+    /// After a daemon restart, continues the previous process's lease without a wait, provided that
+    /// the VIP is still up. `held` is what the kernel reports about that.
     ///
-    /// The kernel removes or silences a VIP by the end of its lease. So a VIP that is still up
-    /// proves that the old lease had not expired when this process got the response that extends
-    /// it.
+    /// The kernel is asked only after this process has got a response that entitles it to a lease.
+    /// The kernel removes or blocks a VIP when its lease ends. So if the VIP is still up, the old
+    /// lease was still valid when that response arrived, and no other host can have had the VIP in
+    /// between.
     fn inherit(&mut self, now: Timestamp, held: bool) {
         self.inherits &= held;
         if let Some(from) = self.inherits_from.take().filter(|_| self.inherits) {
@@ -546,9 +553,9 @@ impl Machine {
     fn extend_lease(&mut self, now: Timestamp, sent: Timestamp) {
         let lease = self.lease_from(now, sent);
         if let State::Holding(tenure) = &mut self.state {
-            // Always take the newer lease, even if it is a short one that ends before the current
-            // long one. Little is lost, because the VIP's lifetime in the kernel ends seconds
-            // before a long lease does.
+            // Replace the lease even if the new one ends earlier, as when a 1 s lease follows one
+            // of full length. That costs little time with the VIP: under a full-length lease, the
+            // VIP's lifetime in the kernel runs out seconds before the lease does anyway.
             if lease.confirmed_at() > tenure.lease.confirmed_at() && lease.is_live(now) {
                 tenure.lease = lease;
             }
@@ -609,9 +616,10 @@ impl Machine {
                 self.state = State::Standby;
             }
             self.abilities.was_holder = false;
-            // If another program has also added the VIP on this host, do not hand the lease over.
-            // The requester would add the VIP at once, without pinging it. Without a handover it
-            // must wait and then ping, which detects that copy.
+            // Pass the lease to the next leader, unless another program has also added the VIP on
+            // this host. A host that is handed the lease adds the VIP at once, which would put it
+            // on two hosts. Without a handover, the next leader waits and pings the VIP first, and
+            // so notices that the VIP is still here.
             self.handed_to = Some(requester).filter(|_| !self.is_bypassed);
             self.actions.extend(self.handed_to.map(Action::Give));
         }

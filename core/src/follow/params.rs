@@ -60,8 +60,8 @@ pub struct FollowerParams {
 }
 
 impl FollowerParams {
-    /// Returns the parameters of a lease that lasts for the configured lock-delay, on a host
-    /// without the nftables fence.
+    /// Returns the basic lease parameters. The lease is based on the configured lock-delay, and is
+    /// enforced only by the VIP's lifetime in the kernel, not by nftables.
     pub const fn of_lease(&self) -> LeaseParams {
         LeaseParams::managed(self.lock_delay, self.lock_delay)
     }
@@ -80,8 +80,10 @@ impl FollowerParams {
         }
     }
 
-    /// Returns the timeout of a request. A lease counts from when its request was sent, so a later
-    /// response would leave too little of it for the VIP's minimum lifetime of one second.
+    /// Returns the timeout of a request whose response grants a lease.
+    ///
+    /// The lease starts when the request is sent, so the response time is lost from it. What
+    /// remains must be enough to add the VIP with the kernel's minimum lifetime of one second.
     pub fn timeout(&self) -> Duration {
         self.longest_gap()
     }
@@ -99,8 +101,9 @@ impl FollowerParams {
         }
     }
 
-    /// Returns how far apart two reads may be sent, if equal responses are to prove that the leader
-    /// did not change between them.
+    /// Returns the maximum time between two reads of Patroni's leader. If two reads within this
+    /// time show the same result, the leader has not changed in between. After a longer gap, that
+    /// is not certain.
     pub(super) fn longest_gap(&self) -> Duration {
         self.of_lease().longest_answer().min(Duration::from_secs(2))
     }

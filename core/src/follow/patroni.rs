@@ -1,5 +1,5 @@
-//! Pure: the result of a read of who leads, and the interpretation of responses from Patroni's REST
-//! API.
+//! Pure: types that say which Patroni member is the leader, and the interpretation of responses
+//! from Patroni's REST API.
 
 use alloc::string::String;
 
@@ -26,8 +26,8 @@ pub struct Answer {
     pub is_primary: bool,
     pub is_paused: bool,
     pub is_unlocked: bool,
-    /// Identifies the start time of the member's PostgreSQL. It changes on demotion, because
-    /// Patroni restarts a primary to demote it.
+    /// A number that identifies when the member's PostgreSQL was started. Patroni restarts a
+    /// primary to demote it, so a demotion always changes this number.
     pub run: u64,
 }
 

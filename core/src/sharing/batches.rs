@@ -15,9 +15,9 @@ use crate::election::time::Timestamp;
 pub(super) const READS: usize = 3;
 pub(super) const OTHERS: usize = 6;
 
-/// How many overdue requests may be in flight in addition to the normal limits.
+/// The maximum number of overdue requests that do not count towards a limit on requests in flight.
 ///
-/// A request is overdue once a group that is waiting for it has repeated its call. The request may
+/// A request is overdue if a group has given up waiting for it and made the same call again. It may
 /// just be slow, so its response is still used. But it may also never complete, so it must not
 /// block other requests.
 pub(super) const OVERDUE: usize = 8;
@@ -30,8 +30,8 @@ pub(super) enum InFlight {
     One,
 }
 
-/// A read of several groups' trigger keys that is in flight. A group may have more than one ticket
-/// in it.
+/// A request in flight that reads the locks of several groups at once. `tickets` identifies the
+/// calls that wait for its response. One group may have several such calls.
 #[derive(Debug)]
 pub(super) struct PendingRead {
     groups: Vec<LocalGroupId>,

@@ -33,8 +33,8 @@ pub(super) const DETACH_TIMEOUT: Duration = Duration::from_secs(2);
 #[derive(Debug, Default)]
 pub(super) struct PendingDetaches {
     in_flight: BTreeMap<Ticket, Detach>,
-    /// The detaches that have failed, each with the time of its next attempt. Their groups may have
-    /// ended meanwhile.
+    /// Failed attempts to detach a group from a session that other groups still use, each with the
+    /// time of its retry. The group itself may have stopped running by then.
     postponed: Vec<(Timestamp, Detach)>,
     /// The number of unfinished detaches per group, for fast lookup. A stopping process may have
     /// thousands in total.
@@ -46,14 +46,17 @@ pub(super) struct PendingDetaches {
 pub(super) struct Detach {
     group: LocalGroupId,
     session: SessionId,
-    /// The group's call that gets its response when the detach completes. `None` if no call is
-    /// waiting, because the detach was started automatically, as when a session that the group no
-    /// longer uses turns out to hold its lock.
+    /// The call in which the group asked to end its use of the shared session. It is answered once
+    /// the session is confirmed not to hold the group's lock.
+    ///
+    /// `None` if no call is waiting, for example because the daemon noticed by itself that an old
+    /// session still holds that lock.
     waiting_call: Option<Ticket>,
     timeout: Duration,
     tries: u32,
-    /// Whether the transaction also deletes the key that advertises this host as a candidate. False
-    /// after the store's ACL has denied that.
+    /// Whether the transaction should also delete the key that advertises this host as a candidate.
+    /// Starts as true. If the store's ACL denies the transaction, it is retried with this set to
+    /// false.
     registered: bool,
 }
 
@@ -156,13 +159,13 @@ impl Sharing {
         self.step(detach, Call::Read);
     }
 
-    /// Called when `session` is seen to hold the group's lock. If only other groups of this process
-    /// use that session, they would keep it alive and the lock held, so this starts to detach the
-    /// group from it.
+    /// Frees the group's lock if it is stuck on a session that only other groups of this process
+    /// use. Those groups keep the session alive, so the lock would otherwise stay held forever.
+    /// Call this whenever `session` is seen holding the group's lock.
     ///
-    /// That can happen for three reasons: the group used the session earlier under another
-    /// [`LocalGroupId`]; the group used it in the previous process; or the store applied an old
-    /// request very late.
+    /// A lock can get stuck like this for three reasons: the group used the session earlier under
+    /// another [`LocalGroupId`]; the group used it in the previous process; or the store applied an
+    /// old request very late.
     pub(super) fn detach_foreign(
         &mut self,
         group: LocalGroupId,
@@ -249,8 +252,10 @@ impl Sharing {
         }
     }
 
-    /// Queues the next store call for detaching a group from its shared session. The call gets an
-    /// id that the group does not know, so it runs even if the group abandons its own call.
+    /// Queues the next read or write that is needed to detach a group from a shared session.
+    ///
+    /// The request gets a ticket of its own, separate from that of the group's call which started
+    /// the detaching. So it still runs if the group cancels that call.
     fn step(&mut self, detach: Detach, call: Call) {
         let ticket = Ticket(self.number());
         match call == Call::Read {

@@ -7,9 +7,9 @@ use super::{SessionClass, Sharing, Ticket};
 use crate::election::call::{Answer, Call, Change, Failure, FailureKind};
 use crate::election::time::Timestamp;
 
-/// If the store refuses to create a session because a check is missing or critical, all groups that
-/// would share that session get the same error for this long, without a new request. Each group
-/// retries once a second.
+/// How long to cache the store's refusal to create a session because of a missing or critical
+/// health check. Every group without a session retries once a second. The cache lets one request
+/// answer all the groups that would share the session, instead of each sending its own.
 const REFUSAL_LASTS: Duration = Duration::from_millis(500);
 
 impl Sharing {
@@ -56,10 +56,10 @@ impl Sharing {
                 Err(failure),
             ) if failure.kind == FailureKind::Held => {
                 self.sessions.all_may_live();
-                // Registering as a candidate failed, because another session holds this host's key.
-                // Only this host writes that key, so the holder may be a session that this group
-                // used earlier, and that other groups keep alive. If there is such a session,
-                // detach the group from it.
+                // The group could not advertise this host as a candidate, because the key for that
+                // is locked by another session. Only this host writes that key, so the culprit may
+                // be one of our own sessions: one that this group has stopped using, but other
+                // groups keep alive. If there is such a session, make it give up this group's keys.
                 if let Some(session) = self.sessions.others(group) {
                     self.detach(group, session, None, timeout);
                 }

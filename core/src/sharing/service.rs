@@ -8,16 +8,17 @@ use super::LocalGroupId;
 use crate::election::call::{Answer, Call, Failure, FailureKind};
 use crate::election::time::Timestamp;
 
-/// After one group has refreshed the shared liveness check, other groups skip their own refresh for
-/// `1 / FRESH` of the refresh interval.
+/// Several groups share one Consul TTL check. After one group has refreshed it, the others skip
+/// their own refresh for `1 / FRESH` of the refresh interval.
 ///
-/// That delays a refresh by 50 ms at the interval of 0.4 s, which applies with a lock-delay below
-/// 2.5 s. This is safe, because even the shortest TTL of the check has a margin of 70 ms.
+/// With a lock-delay below 2.5 s, the interval is 0.4 s, so skipping can delay a refresh by 50 ms.
+/// That is safe, because even with the shortest TTL a refresh may be 70 ms late.
 const FRESH: u32 = 8;
 
-/// If the liveness check's refresh interval is at least `SLOW_REFRESH_INTERVAL`, one group's
-/// refresh serves the others for `1 / FRESH_IF_SLOW` of the interval. Such an interval is used only
-/// where safety does not depend on when the check expires, so a refresh can be reused for longer.
+/// Replaces `FRESH` if the shared TTL check is refreshed only every `SLOW_REFRESH_INTERVAL` or less
+/// often. One group's refresh then serves the others for half of the interval. That is acceptable
+/// because such long intervals are used only where safety does not depend on when the check
+/// expires.
 const FRESH_IF_SLOW: u32 = 2;
 const SLOW_REFRESH_INTERVAL: Duration = Duration::from_millis(800);
 

@@ -16,25 +16,27 @@ use crate::election::time::Timestamp;
 /// the renewal's timeout. This is safe because a session is renewed long before its TTL ends.
 const FRESH: Duration = Duration::from_secs(1);
 
-/// How long a session may go without a real renewal, as long as other sessions with the same
-/// settings are being renewed successfully. The shortest TTL is 10 s, so a session is still renewed
-/// three times within it.
+/// How long a session's renewals may be skipped, while other sessions with the same settings are
+/// being renewed successfully. The shortest session TTL is 10 s, so this still gives three renewals
+/// per TTL.
 ///
-/// Groups ask for renewals more often only to check that the store responds, and any session's
-/// renewal shows that. Each handover may leave the process with one more session, which should not
-/// multiply its requests.
+/// Groups ask for renewals more often than that, but only to check that the store responds, and
+/// renewing any one session shows that. Skipping matters because each handover may leave the
+/// process with one more session, which would otherwise add its own stream of requests.
 const FRESH_AMONG_OTHERS: Duration = Duration::from_secs(3);
 
 /// How many destroyed sessions are remembered, so that they need not be destroyed again.
 const ENDED: usize = 64;
 
-/// Each session remembers the trigger keys of ended groups, which must not get that session again.
-/// Once it has this many, it is given to no more groups, which bounds the memory use.
+/// The maximum size of a session's `barred` set, which lists the stopped groups that must never get
+/// that session again. A session that reaches this size is assigned to no more groups, which bounds
+/// the memory use.
 const MAX_BARRED: usize = 10_000;
 
-/// A session counts as *filled*, and is no longer preferred for further groups, once
-/// `1 / FILLED_BY_ONE_IN` of the groups that could share it have used it. Groups that have since
-/// left count too. Otherwise groups that come and go would keep many small sessions alive.
+/// Determines when a session counts as full, so that other sessions are preferred for further
+/// groups. It is full once `1 / FILLED_BY_ONE_IN` of the groups that could share it have ever used
+/// it. Former users are counted so that groups that come and go do not keep many small sessions
+/// alive.
 const FILLED_BY_ONE_IN: usize = 4;
 
 #[derive(Debug, Default)]
@@ -45,9 +47,9 @@ pub(super) struct SessionPool {
     /// The pairs of a group and a session that it must never be given again, because it has left
     /// the session or sent a release with it.
     spent: BTreeSet<(LocalGroupId, SessionId)>,
-    /// The pairs `(group, session)` for which the group has successfully released or handed over
-    /// its lock. The session then holds none of that group's keys, so the group can leave it
-    /// without another request.
+    /// Each pair is a group and a shared session with which that group has successfully released or
+    /// handed over its lock. The session no longer holds any key of that group. So when the group
+    /// stops using the session, no cleanup request is needed.
     cleanly_left: BTreeSet<(LocalGroupId, SessionId)>,
     made: u64,
     /// The most recent sessions whose destruction the store has confirmed. Only a restore of the
@@ -58,11 +60,11 @@ pub(super) struct SessionPool {
 #[derive(Debug)]
 struct SharedSession {
     class: SessionClass,
-    /// Whether the session is bound to the daemon's liveness check, or `None` if the session was
-    /// adopted or looked up by name instead of created here.
+    /// Whether the session is bound to the daemon's liveness check. `None` if that is unknown,
+    /// because this process did not create the session, but inherited it or looked it up by name.
     ///
-    /// With `None`, the session is given to no further groups. A previous process may have sent a
-    /// release of their locks with it, which could still take effect.
+    /// Such a session is never assigned to an additional group. The previous process may have used
+    /// it to send a release of that group's lock, and the release could still take effect.
     liveness: Option<bool>,
     /// The groups that still use this session.
     users: BTreeSet<LocalGroupId>,
@@ -237,10 +239,11 @@ impl SessionPool {
             |one: &SharedSession, time| one.renewed_at.is_some_and(|at| now.since(at) < time);
         let sessions = self.sessions.values();
         let mut class = sessions.filter(|one| one.class == shared.class && !one.gone);
-        // Groups renew often to check that the store responds, and one session's renewal shows that
-        // for all. Let the session that was renewed longest ago send the next request, since it
-        // needs one soonest. To achieve that, the other sessions accept a result three times as
-        // old, which is longer than the interval between renewals.
+        // Let the sessions take turns at sending real renewals. Most renewals only check that the
+        // store responds, so a recent success on any session can answer them. The session that was
+        // renewed longest ago should send the next request. It therefore reuses a success for only
+        // a short time, while the others reuse it three times as long, which outlasts the interval
+        // between renewals.
         let sort_key = |one: &SharedSession| (one.renewed_at, one.number);
         let is_next = class.clone().all(|one| sort_key(one) >= sort_key(shared));
         let fresh = FRESH.min(timeout / 2) * if is_next { 1 } else { 3 };
@@ -281,9 +284,9 @@ impl SessionPool {
         self.ended.retain(|ended| ended != session);
     }
 
-    /// Forgets which sessions were destroyed. Called when the store shows that some session of this
-    /// host is unexpectedly alive, but not which one. It may be any of those thought to be
-    /// destroyed.
+    /// Clears the list of sessions that are known to be destroyed, because it can no longer be
+    /// trusted. Called when the store reports that some unidentified session of this host is still
+    /// alive. After a restore from a snapshot, that could be any session on the list.
     pub(super) fn all_may_live(&mut self) {
         self.ended.clear();
     }

@@ -117,8 +117,11 @@ impl SharedCalls {
         }
     }
 
-    /// Returns how many calls count towards the limit on calls in flight. Up to `spared` overdue
-    /// calls, which a group has already had to repeat, are not counted.
+    /// Returns the number of calls in flight, for comparison with the concurrency limit.
+    ///
+    /// A call is overdue if a group has given up waiting for it and made the same call again.
+    /// Overdue calls may never complete, so they are left out of the count, up to a maximum of
+    /// `spared`.
     pub(super) fn in_flight(&self, spared: usize) -> usize {
         let overdue = self.in_flight.values().filter(|one| one.overdue).count();
         self.in_flight.len() - overdue.min(spared)

@@ -40,8 +40,9 @@ struct Withdrawal {
 }
 
 impl Withdrawals {
-    /// Records that a group has requested a write to the store. The write may tie the group to its
-    /// session again, so any earlier proof that the group has left the session is discarded.
+    /// Records that a group wants to write to the store. The write could make the group's session
+    /// hold one of the group's keys again. So forget any earlier evidence that the session holds
+    /// none.
     pub(super) fn changing(&mut self, group: LocalGroupId, change: &Change) {
         self.withdrawn.remove(&group);
         if let Change::Acquire { index, .. } = change {
@@ -50,9 +51,12 @@ impl Withdrawals {
         }
     }
 
-    /// Records that the key which advertises this host as a candidate of the group has been
-    /// deleted. Call this only for a session that this process created, because an earlier process
-    /// may have acquires in flight that are unknown here.
+    /// Records that this host is no longer a candidate in the group, because the store has deleted
+    /// the key that advertised it. This is the first step in proving that `session` cannot get the
+    /// group's lock.
+    ///
+    /// Call this only for a session that this process created. The proof must also rule out every
+    /// acquire that is still in flight, and those sent by an earlier process are unknown here.
     pub(super) fn withdrew(&mut self, group: LocalGroupId, session: SessionId, after: Ticket) {
         let withdrawal = Withdrawal {
             session,

@@ -16,9 +16,9 @@ use crate::election::time::Timestamp;
 /// The minimum time between two announcements that defend the VIP (RFC 5227 section 1.1).
 const DEFEND_INTERVAL: Duration = Duration::from_secs(10);
 
-/// For how long after adding the VIP this host ignores ARP or NDP frames in which another machine
-/// claims it. Such early frames may have been queued, and come from the previous leader. This
-/// host's initial burst of announcements overrides them anyway.
+/// The time after adding the VIP during which this host ignores other machines' ARP or NDP claims
+/// to it. Such early frames may be delayed ones from the previous leader. They need no reaction,
+/// because this host is still sending its initial burst of announcements.
 const GRACE: Duration = Duration::from_secs(1);
 
 /// For how long the VIP keeps being announced after the conflicting host was last heard. One
@@ -71,9 +71,9 @@ impl AddressDefence {
     pub fn record_claim(&mut self, now: Timestamp, is_answer: bool) -> Verdict {
         self.last_seen = Some(now);
         self.missed = (is_answer || self.missed.is_some()).then_some(0);
-        // An unsolicited claim may have changed the neighbours' ARP caches, so the VIP must be
-        // announced again. A reply to this host's own probe reaches only this host, and needs no
-        // announcement.
+        // If the other machine claimed the VIP unasked, the neighbours' ARP caches may now point to
+        // it, so this host must announce the VIP again. That is unnecessary if the machine only
+        // replied to our probe, because no other host receives that reply.
         self.owes_defence |= !is_answer;
         if now.since(self.since) < GRACE
             || is_answer && !try_rate_limit(&mut self.reply_logged_at, now)
@@ -107,12 +107,12 @@ impl AddressDefence {
         announces
     }
 
-    /// Returns whether the conflicting host has stopped replying to probes, so that the conflict is
-    /// over.
+    /// Returns whether the machine that also had the VIP is gone. It counts as gone once it has
+    /// missed several probes in a row, and has been silent for 10 s. Conflicting replies are logged
+    /// at most once in 10 s, so this minimum ensures that a new conflict is logged at once.
     ///
-    /// Returns `false` for a host that has never replied, because a switch may be dropping the
-    /// probes. The silence must also last as long as the log's rate limit, so that a conflict that
-    /// resumes is logged at once.
+    /// Returns `false` for a machine that has never replied to a probe, because a switch may be
+    /// dropping the probes.
     pub fn has_conflict_ended(&self, now: Timestamp) -> bool {
         self.missed >= Some(MISSED)
             && self

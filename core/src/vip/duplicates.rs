@@ -13,8 +13,9 @@ use core::net::IpAddr;
 
 use crate::election::status::Occupant;
 
-/// How often a leader may probe, per lock-delay, a VIP that it has not added because another
-/// machine has it. The VIP is added once more than this many probes in a row go unanswered.
+/// Controls the probing of a VIP that the leader has not added because another machine has it. The
+/// number is used in two ways. The leader probes the VIP at most this many times per lock-delay.
+/// And it adds the VIP once more than this many probes in a row have gone unanswered.
 pub const REPEATS: u32 = 4;
 
 /// The result of probing one VIP.
@@ -96,9 +97,11 @@ impl Duplicates {
                 *silences += 1;
             }
         }
-        // Record which VIPs other machines have, unless they have all probed VIPs and no conflict
-        // was known before. Leaving all VIPs off would let an unknown machine block a failover,
-        // which it cannot do in a group with a single VIP either.
+        // Record the VIPs that other machines have, so that the leader does not add them. There is
+        // one exception: every probed VIP is in use, and no conflict was known before. The leader
+        // would then add no VIP at all, so an unknown machine could block the whole failover. A
+        // leader with a single VIP adds it despite such a machine, and this case is treated the
+        // same.
         if !self.taken.is_empty() || !are_all_held(replies) {
             self.remember(replies);
         }

@@ -24,9 +24,9 @@ pub const MAX_ADDRESSES: usize = 8;
 /// The maximum number of machines whose replies to one probe are recorded.
 pub const MAX_MACHINES: usize = 256;
 
-/// The last round in which a machine that has answered a ping of the VIP is asked for the VIP by
-/// ARP or NDP too. Several rounds are needed because a frame may be lost, or the VIP may be moving
-/// between two hosts.
+/// The number of the last probe round that may send ARP or NDP requests to confirm a ping reply. A
+/// machine counts as having the VIP only if it answers both. More than one attempt is needed
+/// because a frame may be lost, or the VIP may be moving between two hosts.
 const LAST_CHANCE: u32 = 3;
 
 type Mac = [u8; 6];
@@ -60,9 +60,9 @@ pub struct HolderProbe {
     last: Option<Occupant>,
     rounds: u32,
     is_over: bool,
-    /// Whether the probe was cut short, because the machine found by the previous probe has replied
-    /// again and the rate limit forbids identifying it again. It is then assumed to be a host of
-    /// the group that still has the VIP.
+    /// Whether this probe ended early because of the rate limit. That happens if the machine that
+    /// answered for the VIP last time answers again, and it is too soon to check again which
+    /// machine it is. The machine is then assumed to be a host of the group that still has the VIP.
     is_held_back: bool,
 }
 
@@ -179,8 +179,10 @@ impl HolderProbe {
         })
     }
 
-    /// Returns the VIPs to request by ARP or NDP in the next round: one for each machine that has
-    /// so far answered only pings.
+    /// Returns the VIPs for which the next round must send an ARP or NDP request.
+    ///
+    /// A machine that has answered only pings is not yet confirmed to have a VIP. For each such
+    /// machine, the result has one of the VIPs whose ping it answered.
     fn unconfirmed(&self) -> BTreeSet<IpAddr> {
         let machines = self.all.iter().flat_map(|vip_replies| &vip_replies.by_ping);
         machines
@@ -194,11 +196,12 @@ impl HolderProbe {
             .collect()
     }
 
-    /// Returns the VIPs that got no reply, if machines outside the group have some of the other
-    /// VIPs and no host of the group has any. Otherwise returns `None`.
+    /// Returns the VIPs that need a final ARP or NDP check, or `None` if no check is needed.
     ///
-    /// This host is about to add the returned VIPs, so they get an extra ARP or NDP check. Such a
-    /// machine may have them too, and just drop pings to them.
+    /// The check is needed if machines outside the group have some, but not all, of the VIPs, and
+    /// no host of the group has any. For example, a printer answers for VIP A, and nothing answers
+    /// a ping of VIP B. This host is about to add B, but the printer might have B too and just drop
+    /// pings to it. So B is returned.
     fn silent_if_only_unknown_hosts(&self) -> Option<BTreeSet<IpAddr>> {
         let found = self.replies();
         let has_only_unknown_hosts =

@@ -80,15 +80,18 @@ pub struct LeaderWatch {
 #[derive(Clone, Copy, Debug, Default)]
 struct Record {
     count: AnswerCount,
-    /// The most trustworthy source of an ARP or NDP reply for this VIP under the current leader. On
-    /// some networks only a proxy ever replies, so a proxy's reply counts as an answer. Once the
-    /// leader itself has replied, it no longer does.
+    /// The most convincing sender of an ARP or NDP reply for this VIP since the current leader took
+    /// over. A later reply counts only if its sender is at least as convincing.
+    ///
+    /// So on a network where only an ARP proxy ever replies, the proxy's replies show that the VIP
+    /// is reachable. But once the leader itself has replied, a reply from only the proxy counts as
+    /// a miss.
     best: Answerer,
     /// Whether the VIP is silent and no other machine on the network answers either, so that this
     /// host may be the one that is cut off. The VIP is then probed only once per round.
     is_alone: bool,
-    /// The kind of machine that sent the last reply, and until when that reply is considered
-    /// recent.
+    /// Whether the last reply for this VIP came from a host of the group or from an unknown
+    /// machine, and when that information expires.
     last: Option<(Answerer, Timestamp)>,
 }
 
@@ -157,9 +160,11 @@ impl LeaderWatch {
         self.records[number].count.is_in_doubt()
     }
 
-    /// Returns whether the caller must check if other machines on the network answer, before it
-    /// passes this probe to [`record`](Self::record). After a missed probe, that shows whether the
-    /// fault is the leader's or this host's.
+    /// Returns whether the caller must first probe the other machines on the network, and pass that
+    /// result to [`record`](Self::record) together with `probed`.
+    ///
+    /// This is needed after certain unanswered probes of the VIP. If other machines do answer, the
+    /// fault is the leader's. If they do not, this host may be cut off.
     pub fn needs_neighbours(&self, probed: &ProbeRecord) -> bool {
         self.leader() == Some(&probed.leader)
             && (self.may_be_cut_off(probed) || self.is_surprise(probed))
@@ -184,9 +189,9 @@ impl LeaderWatch {
             self.answer(probed)
         };
         let record = &mut self.records[probed.number];
-        // Suspect the leader's network port only if the VIP was already considered unreachable
-        // before this probe, and is still silent. One probe earlier would be too soon: the misses
-        // may have been due to this host's own port, which has only just come back.
+        // Blame the leader's network port only if the VIP was already considered unreachable, and
+        // this further probe has failed too. The extra probe is needed because the earlier ones may
+        // have been lost at this host's own port, which may only just have come back.
         let stays_silent = matches!(record.count.verdict(), Some(Reachability::SilentSince(_)))
             && match found {
                 Ok(proxy) => proxy < record.best,
@@ -215,8 +220,9 @@ impl LeaderWatch {
         if is_first {
             self.is_missed = is_surprise && still_answers && has_others || stays_silent;
             self.has_answered |= found.is_ok();
-            // Update whether this host is cut off from the network, but only after a probe that was
-            // not missed, or after a long series of misses. A few misses show nothing either way.
+            // Decide again whether this host is cut off from the network. Skip this after the first
+            // few unanswered probes in a row: they prove nothing yet, so the previous conclusion
+            // stays.
             if found != Err(Outcome::Missed) || may_be_cut_off {
                 self.is_isolated = may_be_cut_off && self.shows_dead_port(neighbours);
             }
@@ -224,14 +230,15 @@ impl LeaderWatch {
         let counts = Vec::from_iter(self.served().map(|number| self.records[number].count));
         let verdict = AnswerCount::verdict_of(&counts).filter(|_| !counts.is_empty());
         let before = self.finding.replace((probed.leader.clone(), verdict));
-        // Notify the election of any change. While there is a problem, notify it in every round,
-        // because it ignores a report that this host is cut off unless it is receiving the leader's
-        // heartbeats at that moment.
+        // Notify the election if the result has changed. While there is a problem, also repeat the
+        // notification in every round. The election may have discarded an earlier one, because it
+        // accepts the news that this host is cut off only while the leader's heartbeats are
+        // arriving.
         before != self.finding || is_first && (had_problem || self.is_isolated || self.is_missed)
     }
 
-    /// Returns whether this probe suggests that the VIP's reachability is changing, such as a miss
-    /// after a series of replies. The next probe should then be sent soon.
+    /// Returns whether the VIP should be probed again soon, because its reachability may be
+    /// changing. An example is an unanswered probe after a series of replies.
     pub fn needs_another_probe(&self, probed: &ProbeRecord) -> bool {
         self.leader() == Some(&probed.leader) && self.records[probed.number].count.is_changing()
     }

@@ -50,8 +50,8 @@ pub struct HolderProbeParams {
     /// The IP addresses of the group's known hosts.
     pub hosts: Vec<IpAddr>,
     includes_unknown_hosts: bool,
-    /// Whether an unknown machine that has only some of the VIPs still lets this host lead with the
-    /// others.
+    /// If true, a machine outside the group that has only some of the VIPs does not block the
+    /// takeover. This host then leads, and adds only the VIPs that are free.
     spares_others: bool,
 }
 
@@ -110,8 +110,9 @@ impl OtherMachines {
         &self.removed
     }
 
-    /// Records which VIPs are up according to their last reports, for
-    /// [`leaves_out`](Self::leaves_out).
+    /// Remembers which VIPs are currently up on this host. `reports` has the kernel's last known
+    /// state of each VIP. [`leaves_out`](Self::leaves_out) needs this, because a VIP that must not
+    /// be newly added may still stay if it is already up.
     pub fn record_reports(&mut self, reports: &[Option<VipReport>]) {
         let all = self.addresses.iter().zip(reports);
         self.up.clear();
@@ -139,9 +140,12 @@ impl OtherMachines {
         &self.duplicates
     }
 
-    /// Records which VIPs other machines have according to the leader, and the other hosts' own IP
-    /// addresses. Addresses from earlier calls are kept, because a failed host's report disappears
-    /// from the store just when its address is needed.
+    /// Records two things that the group's hosts publish in the store:
+    ///
+    /// - `of_leader`: the VIPs that the leader has found in use by another machine, each with that
+    ///   machine's MAC address.
+    /// - `hosts`: the other hosts' own IP addresses. Those from earlier calls are kept, because a
+    ///   failed host's data disappears from the store just when its address is needed to probe it.
     pub fn record_leader_reports(
         &mut self,
         of_leader: Option<&[(IpAddr, [u8; 6])]>,
@@ -159,11 +163,13 @@ impl OtherMachines {
     /// Returns the parameters for the probe that checks, before a takeover, whether another machine
     /// still has a VIP.
     ///
-    /// `hosts` comes from [`ProbeForHolder`](crate::election::machine::Action::ProbeForHolder), and
-    /// lists the hosts whose reply delays the takeover; `None` means any machine. `met` comes from
-    /// [`hosts_if_duplicates`](crate::election::machine::Machine::hosts_if_duplicates), and lists
-    /// the group's known hosts. If it is set, an unknown machine with only some of the VIPs does
-    /// not delay the takeover.
+    /// - `hosts` says whose replies delay the takeover: those of the listed hosts, or of any
+    ///   machine if it is `None`. It comes from
+    ///   [`ProbeForHolder`](crate::election::machine::Action::ProbeForHolder).
+    /// - `met` is set if this host may lead with only some of the group's VIPs. It then lists all
+    ///   known hosts of the group, so that the probe can tell them from outsiders. An outsider that
+    ///   has only some of the VIPs does not delay the takeover. The value comes from
+    ///   [`hosts_if_duplicates`](crate::election::machine::Machine::hosts_if_duplicates).
     pub fn holder_probe_params(
         &self,
         hosts: Option<Vec<IpAddr>>,
@@ -276,8 +282,9 @@ impl OtherMachines {
     ) -> Option<VipReport> {
         let mut report = aggregate::report(reports)?;
         if self.addresses.len() > 1 && leads(desired) {
-            // A new leader adds no VIP until its first probe for conflicts has finished. Report
-            // nothing until then, or the election would take the desired state as applied.
+            // A new leader adds no VIP until it has probed for address conflicts. Return no report
+            // until that probe has finished. A report would tell the election that the attempt to
+            // add the VIPs is complete, when it has not even begun.
             (!self.may_withhold || self.duplicates.has_probed()).then_some(())?;
             // Report the group as fenced if nftables covers every VIP that is actually added. A VIP
             // that is deliberately left off cannot answer anyway, and must not make the group lose

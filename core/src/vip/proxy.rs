@@ -3,15 +3,15 @@
 
 use core::net::IpAddr;
 
-/// Which test requests a machine has answered, besides the ARP or NDP request for the VIP. They are
-/// chosen so that a proxy and a real owner of the VIP respond differently. A request that was not
-/// sent is recorded as unanswered.
+/// The results of the extra requests that tell an ARP or NDP proxy from a machine that really has
+/// the VIP. Each field is true if the machine answered one such request, and false if it did not or
+/// the request was not sent.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Answered {
     /// The machine answered for an address that only the probing host has. Not every proxy does.
     pub for_own: bool,
-    /// The machine answered for other addresses that it is unlikely to have, such as the two from
-    /// [`far_from`].
+    /// The machine also answered ARP or NDP requests for arbitrary addresses near the VIP, as a
+    /// proxy would. [`far_from`] picks such addresses.
     pub for_others: bool,
     /// The machine answered an ARP probe for the VIP, which has no sender address. Proxy ARP does
     /// not answer those.
@@ -25,11 +25,13 @@ impl Answered {
     }
 }
 
-/// Returns two addresses near `address` with which to detect an ARP or NDP proxy: a machine that
-/// answers for all three is unlikely to really have them.
+/// Returns two test addresses for detecting an ARP or NDP proxy. A machine that answers for
+/// `address` and for both of these is probably a proxy, since it is unlikely to really have all
+/// three.
 ///
-/// The last byte is shifted by one and two thirds of its range, so `.10` gives `.95` and `.180`.
-/// VIPs are skipped, because a leader may really have all of those.
+/// The test addresses differ from `address` only in the last byte, so that they are likely in the
+/// same subnet. That byte is increased by 85 and by 170, modulo 256, so `.10` gives `.95` and
+/// `.180`. VIPs are skipped, because a leader may really have all of those.
 pub fn far_from(address: IpAddr, is_vip: impl Fn(&IpAddr) -> bool) -> [IpAddr; 2] {
     let next = |distance: u8, taken: IpAddr| {
         let mut further = (0..=u8::MAX).map(|more| shifted(address, distance.wrapping_add(more)));

@@ -41,13 +41,16 @@ use crate::vip::announce::Announcing;
 use crate::vip::announce::Schedule;
 use crate::vip::rate_limit::RateLimit;
 
-/// How long before it expires the VIP's lifetime (`valid_lft`) is refreshed at the latest. The
-/// margin is needed because the kernel may expire the VIP 20 ms early, and this task may run late.
+/// The safety margin for refreshing the VIP's lifetime (`valid_lft`): a refresh is due at least
+/// this long before the lifetime ends. The kernel may expire the VIP 20 ms early, and this task may
+/// run late.
 const REFRESH_AHEAD: Duration = Duration::from_millis(300);
 
-/// When the lease has been extended, the VIP's lifetime is not refreshed until only this much of it
-/// is left, or a third of it if that is more. Refreshes are kept rare because the kernel scans all
-/// addresses of the interface for each one.
+/// How much of the VIP's lifetime in the kernel may be left when a routine refresh becomes due. If
+/// a third of the whole lifetime is longer than this, that third applies instead.
+///
+/// Refreshing after every extension of the lease would be expensive, because the kernel scans all
+/// addresses of the interface for each refresh.
 const CONFIRMED_AHEAD: Duration = Duration::from_secs(3);
 
 /// The pause before a failed step is tried again.
@@ -166,12 +169,12 @@ struct GivenLifetime {
 }
 
 impl GivenLifetime {
-    /// Returns whether the lifetime that the VIP was given is still valid under `lease`. If not,
+    /// Returns whether the expiry that was last set for the VIP is still right for `lease`. If not,
     /// the lease's parameters have changed, for example to a shorter lock-delay, and the VIP must
     /// be refreshed at once.
     ///
-    /// The two must agree on whether nftables (the fence) ends the VIP. If it does, its deadline
-    /// must not be after the end of the lease.
+    /// Two things are checked. An nftables deadline for blocking the VIP must be set exactly if the
+    /// lease calls for one. And such a deadline must not be after the end of the lease.
     fn fits(&self, lease: &Lease) -> bool {
         let is_late = || self.ends.is_none_or(|ends| ends > lease.end());
         self.is_fenced == lease.params().is_fenced() && !(self.is_fenced && is_late())
@@ -227,8 +230,8 @@ impl Reconciler {
         }
     }
 
-    /// Returns the report for the election while a [`Step::Add`] is being delayed, so that the VIP
-    /// is not up yet.
+    /// Returns the VIP's current state for the election, without taking any step. Used while a
+    /// [`Step::Add`] has to wait its turn, because only a few groups may add VIPs at a time.
     pub fn report_while_waiting(
         &self,
         now: Timestamp,
@@ -269,9 +272,9 @@ impl Reconciler {
     fn plan(&mut self, now: Timestamp, desired: &DesiredVipState, seen: &Observed) -> Option<Step> {
         let ours = seen.vips.iter().find(|vip| vip.ours);
         if desired.target == VipTarget::Kept {
-            // The VIP is to be left alone until its lifetime expires. The exception is a VIP whose
-            // lifetime another program has lengthened: the kernel would not remove it in time, so
-            // remove it now.
+            // `Kept` means that the VIP is neither added nor removed, and simply expires. But if
+            // another program has lengthened its lifetime, the kernel would not remove it in time.
+            // In that case, remove the VIP now.
             return ours
                 .filter(|vip| vip.state == VipState::Changed && self.may_act(now))
                 .map(|vip| Step::Remove { prefix: vip.prefix });
@@ -402,7 +405,9 @@ impl Reconciler {
         }
     }
 
-    /// Charges the rate limits for a step that undoes another program's change to the VIP.
+    /// Counts `step` against the matching rate limit, if the step repairs a change that another
+    /// program made. There is one limit for adding the VIP again, and one for shortening its
+    /// lifetime again.
     fn count_answer(&mut self, now: Timestamp, step: Step) {
         let was = |state| {
             let mut vips = self.seen.iter().flat_map(|seen| &seen.vips);
@@ -463,9 +468,10 @@ impl Reconciler {
 
     /// Returns when to refresh the VIP's lifetime in the kernel.
     ///
-    /// If the lease has been extended since the last refresh, that is at once, unless much of the
-    /// lifetime is left. Otherwise it is shortly before the lifetime ends, but no later than the
-    /// last instant at which the lease has room for a lifetime of one second.
+    /// - If the lease has been extended since the last refresh, the refresh is due once the
+    ///   remaining lifetime drops to 3 s, or to a third of its length if that is more.
+    /// - Otherwise it is due shortly before the lifetime ends. It is brought forward if too little
+    ///   of the lease would be left by then for the kernel's minimum lifetime of one second.
     fn refresh_at(&self, lease: &Lease) -> Timestamp {
         match &self.given_lifetime {
             Some(given_lifetime) if !given_lifetime.fits(lease) => Timestamp::ZERO,
@@ -475,9 +481,10 @@ impl Reconciler {
                     return lease.end();
                 };
                 let last = lease.last_refresh().max(lease.confirmed_at());
-                // The lifetime was already refreshed at the last useful instant of this lease. Plan
-                // no further refresh until the lease is extended, because it would gain almost
-                // nothing.
+                // Near the end of a lease, too little time is left to give the VIP a new lifetime.
+                // `last` is the latest time at which that is still possible. If the VIP was
+                // refreshed at or after that time, another refresh would gain almost nothing, so
+                // plan none until the lease is extended.
                 if given_lifetime.at >= last {
                     return lease.end();
                 }
@@ -490,12 +497,15 @@ impl Reconciler {
         }
     }
 
-    /// Returns when to let nftables (the fence) end the VIP instead of its lifetime in the kernel.
-    /// The lifetime expires seconds before a long lease does. Switching just before it expires
-    /// keeps the VIP up for the rest of the lease.
+    /// Returns when to switch the VIP's expiry from its lifetime in the kernel to an nftables
+    /// deadline.
     ///
-    /// Returns `None` if the lifetime reaches the end of the lease, or if there is no working
-    /// fence.
+    /// The kernel removes addresses late, so a lifetime has to end seconds before the lease does.
+    /// nftables can block the VIP at the exact end of the lease. Switching just before the lifetime
+    /// runs out keeps the VIP up for those last seconds.
+    ///
+    /// Returns `None` if the lifetime already reaches the end of the lease, or if the nftables
+    /// rules are not available.
     fn fence_at(&self, lease: &Lease, seen: &Observed) -> Option<Timestamp> {
         let works = lease.params().may_end_fenced() && !seen.lacks_fence;
         let ends = self.given_lifetime?.ends?;

@@ -12,9 +12,11 @@ use core::time::Duration;
 /// The minimum length of a round, in which each standby probes each VIP once.
 pub const ROUND: Duration = Duration::from_secs(1);
 
-/// The length of one standby's time slot for an ARP probe, which allows about four probes per
-/// second. A switch may limit a port to ten ARP frames per second. The other six are left for
-/// announcements (two), conflict detection (one) and the kernel (three).
+/// The time between two ARP probes of the leader's VIPs, which limits all standbys together to
+/// about four probes per second.
+///
+/// A switch may allow a port only ten ARP frames per second. That leaves six: two for announcing
+/// the VIP, one for conflict detection, and three for the kernel.
 pub const ARP_SLOT: Duration = Duration::from_millis(260);
 
 /// The length of a slot for an NDP probe. It can be short, because ARP inspection does not limit

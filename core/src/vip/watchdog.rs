@@ -35,19 +35,23 @@ pub fn mute_at(desired: &DesiredVipState) -> Option<Timestamp> {
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Watchdog {
     deadline: Option<Timestamp>,
-    /// The version of the last desired state that asked for the VIPs to be removed. A report up to
-    /// that version does not prove that the VIPs are up now: they may have been removed since, and
-    /// have not been announced since this host became the leader again.
+    /// The version number of the last request to remove the VIPs, which this host makes when it
+    /// stops leading.
+    ///
+    /// Only a report with a higher version can prove that the VIPs are up. An older report is about
+    /// an earlier time as leader: the VIPs may have been removed since, and have not been announced
+    /// again.
     removed_by: Option<u64>,
 }
 
 impl Watchdog {
-    /// Checks whether the task that adds the VIPs has failed to bring them up in time. If so,
-    /// returns a report in that task's place, which says that this host cannot hold the VIPs and so
-    /// makes the leader step down.
+    /// Checks whether the task that adds the VIPs is stuck, and has failed to bring them up in
+    /// time. A stuck task cannot report its own failure, so this returns a substitute report. That
+    /// report says that this host cannot hold the VIPs, which makes the leader step down.
     ///
-    /// `last` is the task's newest report, and `is_adding` is true while an add is in flight. Call
-    /// this for every desired state; the election publishes several per lease.
+    /// `last` is the task's newest report, and `is_adding` is true while an add is in flight. The
+    /// watchdog has no timer, so call this whenever the election updates `desired`, which happens
+    /// several times per lease.
     pub fn check(
         &mut self,
         now: Timestamp,

@@ -25,9 +25,9 @@ use super::steps::{self, MUTE, Purpose};
 use crate::announce::{self, sending_socket};
 use crate::link::LOOPBACK;
 
-/// The maximum number of attempts at one renewal. A retry is needed if the process was paused while
-/// sending, so that the timeout sent outlasts the remaining lease. If no attempt fits, the VIP's
-/// packets are blocked.
+/// How many times to try setting a VIP's timeout in nftables. If the process is paused between
+/// computing the timeout and sending it, the timeout ends after the lease does, and must be set
+/// again. If that happens on every attempt, the VIP's packets are blocked.
 const TRIES: usize = 3;
 
 /// How much earlier than its timeout a set element may expire, since the kernel counts in ticks.
@@ -69,10 +69,12 @@ impl Renewals {
         })
     }
 
-    /// Keeps the VIP in the set `live` for at most `left()`, and returns whether that succeeded.
+    /// Tells nftables to let the VIP's traffic pass for the rest of the lease at most, and returns
+    /// whether that succeeded. `left` returns the remaining lease time.
     ///
-    /// The process may be paused between reading the clock and sending the packet. So `left` is
-    /// called again afterwards, and a timeout that would outlast the lease is shortened.
+    /// The timeout is set by sending a local packet that an nftables rule matches. The process may
+    /// be paused between calling `left` and sending that packet. So `left` is called again
+    /// afterwards, and a timeout that would outlast the lease is shortened.
     pub(super) fn give(
         &self,
         address: IpAddr,
@@ -94,9 +96,9 @@ impl Renewals {
             }
             has_given = true;
         }
-        // The lease could not be renewed, so block the VIP soon by setting its timeout to the
-        // minimum of 20 ms. Skip this if the VIP expires even sooner, because it would then extend
-        // the lease.
+        // The renewal has failed, so make nftables block the VIP as soon as possible, by setting
+        // its timeout to the minimum of 20 ms. Skip this if the current timeout has less than 20 ms
+        // left, since resetting it would postpone the blocking.
         if has_given || self.lasts(address, MUTE.1) {
             self.send(address, Purpose::Renew, MUTE)?;
         }
@@ -112,9 +114,11 @@ impl Renewals {
         (step, length): (u8, Duration),
     ) -> io::Result<bool> {
         let end = Instant::now() + length.saturating_sub(TICK);
-        // Our nftables rule drops the renewal packet after applying it, so a drop signals success.
-        // But the host's own firewall could also have dropped it. So trust a plain renewal only if,
-        // by our own records, the previous one has not expired yet.
+        // We set the VIP's timeout by sending a local packet, which our nftables rule acts on and
+        // then drops. So a drop normally means success, but the host's own firewall may have
+        // dropped the packet instead. A `Renew` packet works only on a timeout that is still
+        // running. So for that kind, also check in our own records that the VIP's timeout has not
+        // expired.
         let is_live = self.is_dropped(address, &steps::packet(address, purpose, step))?
             && (purpose == Purpose::Hold || self.lasts(address, Duration::ZERO));
         if is_live {

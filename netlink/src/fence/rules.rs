@@ -50,8 +50,12 @@ const SIZE: u32 = 4096;
 /// The sets' default timeout. It applies to elements loaded from a saved ruleset without one.
 const TIMEOUT: Duration = Duration::from_secs(6);
 
-/// How long a VIP stays in the set `held` after its lease has expired, during which its packets are
-/// dropped. This applies only until the daemon makes the VIP's element in that set permanent.
+/// How much longer a VIP stays in the nftables set `held` than in the set `live`. A VIP's packets
+/// are dropped while it is only in `held`, so this is how long the dropping lasts after the lease
+/// expires.
+///
+/// This matters only briefly. Right after adding a VIP to the sets, the daemon removes its timeout
+/// in `held`, so that the dropping lasts until the VIP is released.
 const HELD_LONGER: Duration = Duration::from_secs(3);
 
 /// The `meta priority` values with which an early chain tags packets for a later one. The first
@@ -196,9 +200,10 @@ impl Table {
         let hooked =
             |name, hook, rule: &[&[Attribute]]| self.chain(name, Some(hook), vec![rule.concat()]);
         let steps = self.chain(STEPS, None, self.steps());
-        // The chain that processes renewal packets runs just before our other chains. Version 0.8
-        // shares these rules and expects exactly this priority. It also puts the chain ahead of a
-        // leftover one from 0.4, which does not support the longer timeouts.
+        // The chain that handles the daemon's lease renewals has priority -501, just ahead of our
+        // other chains. Do not change that number: daemons of version 0.8 share these rules and
+        // expect it. The number also makes this chain run before a leftover one from version 0.4,
+        // which does not support the longer timeouts.
         let lease = |hook| self.chain("lease", Some((hook, FIRST - 1)), self.entry());
         let dropped = [drop()];
         if self == Self::Arp {
@@ -263,10 +268,13 @@ impl Table {
     /// Returns the rules that match the daemon's renewal packets. Packets from the network cannot
     /// reach these rules, and sending one locally needs `CAP_NET_RAW`.
     fn entry(self) -> Vec<Rule> {
-        // A packet that starts a lease first adds the VIP to the sets `live` and `held`, with the
-        // maximum timeouts. The chain `lease-steps` then shortens them to the real expiry times.
-        // The maximum must come first: the kernel refuses to load an element whose expiry exceeds
-        // its timeout, so a saved ruleset would fail to load.
+        // When a lease starts, first add the VIP to the sets `live` and `held` with the longest
+        // possible timeouts. Then jump to the chain `lease-steps`, which sets the real, earlier
+        // expiry.
+        //
+        // An element keeps the timeout that it was added with, and renewals change only its expiry.
+        // The kernel refuses to load an element whose expiry exceeds its timeout. So with a shorter
+        // initial timeout, a saved ruleset could fail to load.
         let hold = [
             self.subject(),
             add(LIVE, steps::LONGEST),
@@ -298,9 +306,12 @@ impl Table {
         ]
     }
 
-    /// Returns the rules that renew a lease, one for each supported timeout. If the VIP's lease has
-    /// not expired, the matching rule resets its timeout and drops the renewal packet. The sender
-    /// then gets `EPERM`, which it takes as the acknowledgement.
+    /// Returns the rules that renew a VIP's lease, one for each supported timeout.
+    ///
+    /// The daemon requests a renewal by sending a local packet. If the lease has not expired, the
+    /// matching rule resets the VIP's timeout and then drops that packet. The drop makes the
+    /// daemon's send call fail with `EPERM`, which is how the daemon learns that the renewal
+    /// worked.
     fn steps(self) -> Vec<Rule> {
         let rules = steps::all().map(|(step, timeout)| {
             let is_step = match self {

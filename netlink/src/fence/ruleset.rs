@@ -221,7 +221,8 @@ impl Ruleset {
     }
 }
 
-/// Returns all VIPs in the fence's set `held`, whether or not they are muted.
+/// Returns all VIPs that vip-elector's nftables rules manage on this host (the set `held`). This
+/// includes VIPs whose lease has expired, and whose packets are therefore being dropped.
 ///
 /// # Errors
 ///

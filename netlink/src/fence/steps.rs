@@ -17,15 +17,18 @@ const STEPS: [u64; 62] = [
     6800, 7600, 8600, 9600, 10_800, 12_000, 13_400, 15_000,
 ];
 
-/// The number and duration of the shortest timeout. It is used to cut a lease short, because old
-/// kernels do not let a rule delete a set element.
+/// The shortest timeout, as its position in `STEPS` (counted from 1) and its duration. Setting this
+/// timeout is how a lease is ended early, because old kernels do not let an nftables rule delete a
+/// set element.
 pub(super) const MUTE: (u8, Duration) = (1, Duration::from_millis(STEPS[0]));
 
 pub(super) const LONGEST: Duration = Duration::from_millis(STEPS[STEPS.len() - 1]);
 
-/// The first of the private ARP opcodes used in renewal frames: opcode 1100 + N selects timeout
-/// number N. The range from 1000 is avoided, because a leftover table from a version before 0.4
-/// matches it.
+/// The base of the private ARP opcodes by which the daemon sets a VIP's timeout in the nftables
+/// `arp` table. A frame with opcode 1100 + N requests the Nth timeout in `STEPS`.
+///
+/// The base is not 1000, because versions before 0.4 used those opcodes, and their rules may still
+/// be loaded.
 const ARP_OPERATIONS: u16 = 1100;
 
 /// Whether a lease packet may add a VIP to the sets, or only renew it. The value is sent as the IP
@@ -37,23 +40,28 @@ pub(super) enum Purpose {
     Hold = 254,
 }
 
-/// Returns each supported timeout with the number that selects it.
+/// Returns each supported timeout, preceded by its position in `STEPS` (counted from 1).
 pub(super) fn all() -> impl Iterator<Item = (u8, Duration)> {
     (1..).zip(STEPS.map(Duration::from_millis))
 }
 
-/// Returns the longest supported timeout that does not exceed `left`, with its number.
+/// Returns the longest supported timeout that does not exceed `left`, preceded by its position in
+/// `STEPS` (counted from 1).
 pub(super) fn within(left: Duration) -> Option<(u8, Duration)> {
     all().take_while(|(_, length)| *length <= left).last()
 }
 
-/// Returns the ARP opcode that selects the timeout with the number `step`.
+/// Returns the private ARP opcode that stands for the `step`th timeout in `STEPS`. An nftables rule
+/// matches frames with that opcode, and applies that timeout to the VIP.
 pub(super) fn operation(step: u8) -> u16 {
     ARP_OPERATIONS + u16::from(step)
 }
 
-/// Builds a lease packet: a bare IP header from the VIP to localhost, whose TTL or hop limit `step`
-/// selects the timeout.
+/// Builds the local packet that tells our nftables rules to start or renew a VIP's lease. It is a
+/// bare IP header, from the VIP to localhost.
+///
+/// The TTL (in IPv6, the hop limit) carries `step`, the position of the wanted timeout in `STEPS`.
+/// There is one rule for each such value.
 pub(super) fn packet(address: IpAddr, purpose: Purpose, step: u8) -> Vec<u8> {
     match address {
         IpAddr::V4(address) => {

@@ -2,18 +2,18 @@
 
 use core::time::Duration;
 
-/// How long a watch may stay open before it is sent again. This covers Consul's `wait` time, the
-/// jitter of up to a sixteenth that Consul adds, and the round trip.
+/// The timeout of a watch (blocking query), after which it is sent again. It is the sum of Consul's
+/// `wait` time, Consul's jitter (up to 1/16 of `wait`) and an allowance for the round trip.
 pub(super) const WATCH_TIMEOUT: Duration = Duration::from_secs(13);
 
 /// The shortest interval between two watch requests if the first one returns without a change.
 pub(super) const WATCH_INTERVAL: Duration = Duration::from_millis(200);
 
-/// The pause before the next watch if the last one has returned a change. The requests that react
-/// to the change go first, and so compete with less traffic. A change during the pause is not
-/// missed.
+/// How long to pause before watching the store again, after a watch has reported a change. A change
+/// often triggers urgent requests, such as acquiring the lock, and the pause keeps the new watch
+/// from slowing them down. The new watch still reports any change made during the pause.
 ///
-/// After a change of role, the daemon delays its probe of the network by the same time.
+/// The daemon also waits this long before it probes the network after a change of role.
 pub const WATCH_DELAY_AFTER_CHANGE: Duration = Duration::from_millis(10);
 
 /// How long a host that could not hold the VIP lets other hosts acquire the lock first.

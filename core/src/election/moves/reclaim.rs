@@ -33,9 +33,10 @@ struct HoldDown {
 }
 
 impl HoldDown {
-    /// Returns the waiting period that starts when another of this host's leases has expired. It is
-    /// twice as long as the `last` period, up to a maximum. If that period ended long ago, the
-    /// length starts again from the minimum.
+    /// Returns how long this host refrains from asking for leadership back, now that it has once
+    /// more lost the VIP through an expired lease. `last` is the previous such pause. Each pause is
+    /// twice as long as the previous one, up to a maximum. If the previous one ended long ago, the
+    /// length restarts at the minimum.
     fn after(last: Option<&Self>, now: Timestamp, expired_leases: u32) -> Self {
         let last = last.filter(|last| now < last.until + MAX_HOLD_DOWN);
         let length = last.map_or(FIRST_HOLD_DOWN, |last| (last.length * 2).min(MAX_HOLD_DOWN));
@@ -70,9 +71,10 @@ impl Reclaim {
             let next = match known.get(&group.group).copied() {
                 None => (now + after, MOVE_INTERVAL),
                 Some(next @ (at, _)) if now < at => next,
-                // The switchover request is due, but this host does not know yet whether it can
-                // reach the VIP on the current leader. Wait a little longer for a probe's result,
-                // because a failure may mean that this host's own network port is dead.
+                // It is time to ask for leadership back, but this host has no result yet from
+                // probing the VIP on the current leader. Wait a little for that result. If the
+                // probe fails, this host's own network port may be dead, and moving the VIP here
+                // would cause an outage.
                 Some(next @ (at, _))
                     if group.address_answers.is_none() && now < at + MOVE_INTERVAL =>
                 {
@@ -110,8 +112,9 @@ fn outranks_leader(group: &Standing) -> bool {
     let Some((own, leader)) = group.priority_of(&group.own).zip(leader) else {
         return false;
     };
-    // A leader whose health check fails advertises a lowered priority. Undo that, and compare the
-    // configured priorities, because such a leader decides by itself when to hand over.
+    // A leader whose health check fails advertises its priority minus `DEMOTION`. Do not ask it to
+    // hand over just for that reason, because it decides by itself when to do so. So add `DEMOTION`
+    // back, and require that this host's configured priority is higher too.
     let configured = leader + if is_demoted(leader) { DEMOTION } else { 0 };
     own > leader
         && group.priority > configured

@@ -16,10 +16,10 @@ pub struct Requester {
     pub request_id: u128,
 }
 
-/// An input to the follower's state machine.
+/// An input to the state machine of Patroni mode.
 ///
-/// `sent` is the `now` of the step that issued the request. A response of `None` means that the
-/// request failed or timed out.
+/// In an event that reports the result of a request, `sent` is the time at which the state machine
+/// issued that request. A response of `None` means that the request failed or timed out.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Event {
     DeadlineReached,
@@ -72,7 +72,7 @@ pub enum Event {
     },
     /// Whether Patroni is paused.
     Paused(bool),
-    /// The longest lock-delay of the other followers.
+    /// The longest lock-delay that the daemons on the other Patroni members use.
     LockDelay(Duration),
     /// Whether this host's health probe allows it to hold the VIP.
     Fit(bool),
@@ -88,9 +88,11 @@ pub enum Action {
     QueryPatroni,
     /// Query the `/leader` endpoint of this member's Patroni.
     QueryMember(PeerId),
-    /// Ping the VIP to check whether another machine has it. If `members_only` is set, replies from
-    /// machines outside the Patroni cluster are ignored, so that they cannot block a failover. It
-    /// is set once this process has seen a member hold the VIP.
+    /// Ping the VIP to check whether another machine has it.
+    ///
+    /// With `members_only`, replies from machines outside the Patroni cluster are ignored, so that
+    /// such machines cannot block a failover. The flag is set once this process has seen a Patroni
+    /// member hold the VIP.
     PingVip {
         members_only: bool,
     },
@@ -107,11 +109,11 @@ pub enum Action {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Position {
     Standby,
-    /// Patroni has chosen this host, which must wait until this instant before it adds the VIP.
+    /// Patroni has chosen this host as the leader, but it is too early to add the VIP. The value is
+    /// the time at which this host expects to add it.
     ///
-    /// The instant is `None` if it is not known yet. That is so while the local Patroni does not
-    /// report that it leads, or while there is no leader key and another follower may still hold
-    /// the VIP.
+    /// That time is unknown (`None`) while the local Patroni does not report that it leads. It is
+    /// also unknown while Patroni's leader key is missing and another host may still hold the VIP.
     Waiting(Option<Timestamp>),
     /// This host should have the VIP. `relies_on_promises` is true while no read confirms that this
     /// host leads, and it keeps the VIP only because all other members deny leading or have

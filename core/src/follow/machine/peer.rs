@@ -46,8 +46,9 @@ pub(super) struct Owed {
     pub(super) echo: u128,
     pub(super) promise: Duration,
     pub(super) short_for: Duration,
-    /// When this host last promised the peer not to take the VIP. `promised_to` is the timestamp of
-    /// the peer's heartbeat that this promise replied to.
+    /// When this host last promised the peer not to take the VIP. Each promise is sent in reply to
+    /// a heartbeat from the peer, and the next field holds the timestamp that was in that
+    /// heartbeat.
     promised_at: Timestamp,
     promised_to: u128,
     /// When this host last made a promise that may have gone to another process of the peer, such
@@ -74,9 +75,11 @@ pub(super) struct PeerReport {
 }
 
 impl Peer {
-    /// Returns the state for a peer after this daemon has started at `at`. Nothing is known about
-    /// what the previous process told the peer, so assume the worst: at `at`, it promised not to
-    /// take the VIP and to use only short leases, each for the longest possible time.
+    /// Returns the initial state for a peer, given that this daemon started at `at`.
+    ///
+    /// The daemon does not know what it told the peer before the restart, so it assumes the worst.
+    /// It acts as if it had made both possible promises at `at`, with their maximum durations: not
+    /// to take the VIP, and to use only short leases.
     pub(super) fn after_start(params: &FollowerParams, at: Timestamp, times: Times) -> Self {
         let until = |rule, time| if params.keeps(rule) { at + time } else { at };
         Self {
@@ -115,9 +118,10 @@ impl Peer {
             true => Timestamp::ZERO,
             false => after + surely(beat.short_for),
         };
-        // Record the peer's promise not to take the VIP, but only if it replies to a heartbeat that
-        // this host sent while holding or waiting for the VIP. Before that, this host reported
-        // itself idle, which released the peer from all earlier promises.
+        // The peer's heartbeat may contain a promise not to take the VIP. Accept it only if the
+        // peer has already seen a heartbeat in which this host said that it holds or awaits the
+        // VIP. An older promise may be void, because the peer cancels its promises whenever this
+        // host reports being idle.
         if busy_since.is_some_and(|since| since <= after) {
             if reported.promised_until < now {
                 reported.promised_since = now;
@@ -135,9 +139,11 @@ impl Peer {
             }),
             Claim::Pending | Claim::Lease => None,
         };
-        // If the peer reports that it is idle (it neither holds nor awaits the VIP), this host is
-        // released from its promises to the peer's current process. That is safe even for a promise
-        // still in flight, because the peer ignores replies to heartbeats from before it was idle.
+        // A peer that is idle (it neither holds nor awaits the VIP) does not need our promise not
+        // to take the VIP, so cancel that promise. This is safe even if our latest promise is still
+        // on its way, because the peer ignores promises that reply to heartbeats from before it
+        // became idle. But do not cancel a promise that may have gone to another daemon process on
+        // the peer's host.
         let promised_at = match is_later(beat.stamp, self.owed.promised_to) {
             true => self.owed.promised_another_at,
             false => self.owed.promised_at,
@@ -206,8 +212,8 @@ impl Peer {
             .is_some_and(|idle| idle.from <= at && at <= idle.to)
     }
 
-    /// Returns when the peer's lease has certainly ended, if the last read that showed the peer as
-    /// the leader was before `from`.
+    /// Returns the time by which any lease that the peer got from reading Patroni's leader key has
+    /// expired. The caller must know that the peer has not been the leader since `from`.
     pub(super) fn reads_end(
         &self,
         params: &FollowerParams,
@@ -216,9 +222,10 @@ impl Peer {
     ) -> Timestamp {
         let is_short =
             from <= self.reported.short_until || !params.keeps(Rule::ShortWaitNeedsAnnouncement);
-        // If the peer has announced that it uses only short (1 s) leases, wait just that long. But
-        // wait at least until the announcement arrived, because the peer may have had a long lease
-        // before then.
+        // The peer's lease ends at most one lock-delay after `from`. If the peer has announced that
+        // it uses only short leases, the lease ends sooner: 1 s after `from`. But the peer may have
+        // had a long lease until the announcement arrived, so do not move the end to before that
+        // arrival.
         match is_short {
             true => (from + SHORT_LOCK_DELAY)
                 .max(self.reported.short_since)
@@ -227,10 +234,12 @@ impl Peer {
         }
     }
 
-    /// Returns when this host, which has waited for the VIP since `from`, is free of its promise to
-    /// the peer not to take the VIP. The peer relies on the promise only while its own Patroni
-    /// leads. So the promise ends early once that Patroni has responded 503 ("not the leader") for
-    /// a whole lock-delay of the wait.
+    /// Returns when this host's promise to the peer, not to take the VIP, stops being binding.
+    /// `from` is when this host began to wait for the VIP.
+    ///
+    /// The promise can end early, because the peer relies on it only while the Patroni on the
+    /// peer's host leads. It ends once that Patroni has responded 503 ("not the leader") for one
+    /// lock-delay without a break, counting no earlier than `from`.
     pub(super) fn promise_ends(
         &self,
         params: &FollowerParams,

@@ -22,14 +22,15 @@ const IDLE_INTERVAL: Duration = Duration::from_secs(1);
 pub(super) struct Peers {
     params: FollowerParams,
     pub(super) all: BTreeMap<PeerId, Peer>,
-    /// How long the commitments in heartbeats last, as derived from Patroni's settings. `None`
-    /// until Patroni's members are known.
+    /// How long the promises that hosts make in heartbeats last, such as the promise not to take
+    /// the VIP. Derived from Patroni's settings, and `None` until Patroni's members are known.
     pub(super) times: Option<Times>,
     has_us: bool,
     /// The longest lock-delay of all followers.
     pub(super) lock_delay: Duration,
     pub(super) started_at: Timestamp,
-    /// Since when this host has been reading who leads without a long interruption.
+    /// When the current series of successful checks of Patroni's leader began. A long gap between
+    /// two checks starts a new series.
     pub(super) reads_since: Timestamp,
     stamp_offset: u128,
     own: Own,
@@ -142,9 +143,9 @@ impl Peers {
                 .max((beat.claim == Claim::Lease).then_some(after));
         }
         let promises = !own.leads && !matches!(beat.claim, Claim::Idle(_));
-        // Tell the peer that this host uses only short (1 s) leases only if no earlier long lease
-        // contradicts that. Any such lease must be over, or must end while the peer is still bound
-        // by its promise not to take the VIP.
+        // Decide whether to tell the peer that this host uses only short (1 s) leases, which lets
+        // the peer take over sooner. That is unsafe while an earlier, longer lease is still
+        // running, unless the peer has promised not to take the VIP before that lease ends.
         let is_short = own.has_fence && self.long_until <= now.max(peer.reported.promised_until);
         peer.answer(
             now,
@@ -208,9 +209,9 @@ impl Peers {
         (self.started_at <= at && at <= now).then_some(at)
     }
 
-    /// Returns whether a member may still hold the VIP. Any member that Patroni lists may. A member
-    /// that has disappeared is ruled out once another host has been seen with the lease, more than
-    /// a full failover time later.
+    /// Returns whether a Patroni member may still hold the VIP. That is always so for a member that
+    /// Patroni lists. A member that has disappeared is ruled out only if another host was seen with
+    /// the lease long after the disappearance: longer than a failover can take.
     pub(super) fn may_have_lease(&self, peer: &Peer) -> bool {
         peer.is_listed || self.holder_seen_at <= Some(peer.present_at + self.failover())
     }
@@ -219,9 +220,11 @@ impl Peers {
         self.times.unwrap_or_default().failover
     }
 
-    /// Returns whether a lease that counts from `sent` must be a short (1 s) one. It must if this
-    /// host has told some peer that it uses only short leases, unless that peer has promised not to
-    /// take the VIP until a long lease would end.
+    /// Returns whether a lease that starts at `sent` must be a short (1 s) one.
+    ///
+    /// A peer that was told that this host uses only short leases may take the VIP after 1 s. A
+    /// full-length lease is therefore allowed only if each such peer has promised to leave the VIP
+    /// alone until that lease ends.
     pub(super) fn need_short_lease(&self, sent: Timestamp) -> bool {
         let expects = |peer: &Peer| sent <= peer.owed.short_until && !self.covers(peer, sent);
         match self.times {
@@ -235,14 +238,14 @@ impl Peers {
         }
     }
 
-    /// Returns whether this peer has promised not to take the VIP for the whole of a long lease
-    /// that counts from `sent`.
+    /// Returns whether the peer's promise not to take the VIP lasts long enough for this host to
+    /// take a full-length lease that starts at `sent`.
     fn covers(&self, peer: &Peer, sent: Timestamp) -> bool {
         let length =
             self.params.lock_delay * u32::from(self.params.keeps(Rule::LeaseEndsWithinPromise));
-        // The peer's promise not to take the VIP counts only if it arrived within one short lease
-        // (1 s) after `sent`. The peer expects this host's lease to be short, so after that time it
-        // may already have taken the VIP.
+        // Ignore the peer's promise not to take the VIP if it arrived more than about 1 s after
+        // `sent`. The peer expects this host's leases to last only 1 s, so it may have taken the
+        // VIP before it made such a late promise.
         let is_in_time = Lease::new(FollowerParams::of_short_lease(), sent)
             .is_live(peer.reported.promised_since);
         is_in_time && sent + length <= peer.reported.promised_until
@@ -266,9 +269,9 @@ impl Peers {
         }
         let listed = || self.all.values().filter(|peer| peer.is_listed);
         let covers = |peer| self.covers(peer, sent);
-        // Rely on the other followers' promises only while this host's Patroni responds 200 ("the
-        // leader"). They query it too, and consider their promises void once it has responded 503
-        // for a while.
+        // The other hosts' promises not to take the VIP can extend the lease, but only while this
+        // host's Patroni responds 200 ("the leader"). Those hosts also query this host's Patroni,
+        // and cancel their promises once it has responded 503 for a while.
         let confirms_leader = own.is_some_and(|answer| answer.confirms_leader());
         if self.all.values().any(covers)
             && (listed().all(covers) || !params.keeps(Rule::EveryMemberPromises))
@@ -276,9 +279,10 @@ impl Peers {
         {
             return Some(sent);
         }
-        // Continue only if this host's Patroni leads, or is a primary that has lost its leader key
-        // and is retaking it in failsafe mode. The second case adds no risk: had Patroni not
-        // noticed the loss, it would have reported itself as the leader for just as long.
+        // Extend the lease only if this host's Patroni leads, or is a primary that has lost its
+        // leader key and is retaking it in failsafe mode. Accepting the second case adds no risk. A
+        // Patroni that has lost the key without noticing responds "I lead" during that same time,
+        // and we accept that too.
         let own =
             own.filter(|answer| confirms_leader || is_failsafe && answer.is_primary_without_key())?;
         // If Patroni is paused and lists no other member, do not trust its claim to lead. A paused
@@ -289,9 +293,10 @@ impl Peers {
         {
             return None;
         }
-        // Extend the lease if every other member's Patroni responds 503 ("not the leader"),
-        // counting from the oldest of those requests. A member starts its wait for the VIP only
-        // once its Patroni leads, so that wait will end after this lease.
+        // Extend the lease if every other member's Patroni has responded 503 ("not the leader").
+        // The lease starts when the oldest of these requests was sent. This is safe because a
+        // member can only have become the leader later than that, and must then wait for longer
+        // than this lease lasts before it adds the VIP.
         let lax = (!params.keeps(Rule::EveryMemberDenies)).then_some(sent);
         listed().try_fold(sent, |at, peer| {
             Some(at.min(peer.denial.map(|denial| denial.to).or(lax)?))
@@ -334,8 +339,8 @@ impl Peers {
         } else {
             from + lock_delay
         };
-        // While this host could not read who leads, an unknown member may have joined and taken the
-        // VIP. So wait until the reads have worked again for a lock-delay.
+        // While this host was unable to check Patroni's leader, an unknown member may have joined
+        // and taken the VIP. So do not add the VIP until one lock-delay after the checks resumed.
         if params.keeps(Rule::SilenceMayHideAMember) {
             end = end.max(self.reads_since.min(from) + lock_delay);
         }
@@ -344,9 +349,10 @@ impl Peers {
             .values()
             .filter(|peer| self.may_have_lease(peer) && !is_idle(peer))
         {
-            // While Patroni's leader key is missing, a peer that holds the VIP keeps extending its
-            // lease. No amount of waiting is then enough; the peer must report that it has given up
-            // the VIP.
+            // This peer may hold the VIP. If Patroni's leader key is missing, the peer can keep
+            // extending its lease indefinitely, so there is no time at which the lease is sure to
+            // have expired. This host cannot add the VIP until the peer reports that it has given
+            // the VIP up.
             if !has_key && params.keeps(Rule::NoKeyNeedsEveryFollower) {
                 return None;
             }

@@ -12,9 +12,11 @@ use crate::follow::params::{FollowerParams, Source};
 /// two reads.
 pub(super) const REPEAT: Duration = Duration::from_millis(20);
 
-/// Returns whether the `number`th read should be consistent, during a period in which the lease is
-/// extended by the other members' responses instead of by the store. Only the first, the fourth and
-/// every sixteenth read are. The cheaper stale reads in between suffice to reveal another leader.
+/// Returns whether the `number`th read of Patroni's leader key should be a consistent one, during a
+/// period in which the peers' responses keep the lease alive instead of the store.
+///
+/// Reads 1 and 4, and every multiple of 16, are consistent. The rest are cheaper stale reads, which
+/// are enough to reveal another leader.
 const fn is_spare_confirmation(number: u32) -> bool {
     matches!(number, 1 | 4) || number.is_multiple_of(16)
 }
@@ -28,8 +30,8 @@ pub(super) struct Requests {
     was_stale_read: bool,
     /// The duration of the last measured read.
     pub(super) took: Duration,
-    /// How many reads in a row were sent while the other members' responses were extending the
-    /// lease, so that the lease did not depend on those reads.
+    /// Counts consecutive reads of the store that the lease did not depend on, because the peers'
+    /// responses were keeping it alive at the time.
     spare_reads: u32,
     is_hurried: bool,
     pub(super) patroni: Single,
@@ -51,7 +53,7 @@ pub(super) struct RequestSchedule {
 #[derive(Clone, Copy)]
 pub(super) struct Need {
     pub(super) every: Duration,
-    /// Whether the next read must be consistent, because a lease may count from it.
+    /// Whether the next read must be consistent, because its result may start or extend a lease.
     pub(super) confirmation: bool,
     /// Until when no consistent read is needed, because the lease is being extended by the other
     /// members instead: they deny leading, or have promised not to take the VIP.
@@ -137,9 +139,10 @@ impl Requests {
         let schedule = RequestSchedule {
             from: from.max(schedule.from),
             every,
-            // A new leader's wait ends only with a consistent read, which is scheduled for the end
-            // of the wait. If the last read was a stale one, keep that read scheduled, even if its
-            // time has passed.
+            // `also_at` is the time of the consistent read that a new leader needs before it adds
+            // the VIP. It is normally dropped once any read has been sent after that time. But a
+            // stale read is no substitute, so in that case move `also_at` to just after the stale
+            // read.
             also_at: match self.last_read.filter(|_| self.was_stale_read) {
                 Some(stale_read_at) => schedule
                     .also_at

@@ -9,8 +9,9 @@ use crate::election::time::Timestamp;
 use crate::follow::params::{LOCK_DELAY, SHORT_LOCK_DELAY, Source};
 use crate::follow::patroni::Seen;
 
-/// A read of who leads is late once it is overdue by `1 / LATE` of the lease's length. The follower
-/// then queries the members' Patronis, whose responses can extend the lease instead.
+/// Determines when the daemon stops relying on its regular check of Patroni's leader: once a result
+/// is overdue by `1 / LATE` of the lease's length. It then queries Patroni's REST API on each
+/// member, because those responses can extend the lease too.
 const LATE: u32 = 8;
 
 impl Machine {
@@ -81,9 +82,10 @@ impl Machine {
                     .wait_is_over()
                     .filter(|_| self.probes_network())
                     .map(|_| often);
-                // Ask the old leader to hand over its lease only while that is useful. A lease that
-                // is handed over counts from this wait's first consistent read, so after some time
-                // it would already have expired.
+                // Ask the old leader to hand over its lease, but only for a limited time. The lease
+                // would be backdated to the first consistent read that showed this host as the
+                // leader. Once that read is older than the lease's length, a handover would be
+                // useless.
                 let is_of_use = |confirmed| self.lease_from(confirmed, confirmed).is_live(now);
                 let may_request = wait.has_key() && wait.confirmed.is_some_and(is_of_use);
                 handover_request = may_request
@@ -104,9 +106,10 @@ impl Machine {
                     from: late.from + read.every,
                     ..read
                 });
-                // If this host may be about to lead, read as often as a waiting leader must. A slow
-                // response may start the wait for the VIP, and the next read must already be in
-                // flight by then, or the gap would restart the wait.
+                // If this host may be about to become the leader, poll at the faster rate already.
+                // A new leader has to wait before it adds the VIP, and that wait restarts if two
+                // reads are too far apart. If the first response is slow, sending the second read
+                // only after it arrives would be too late.
                 if now < self.alert_until || matches!(self.seen(), Some(Seen::Own { .. })) {
                     read.every = read.every.min(self.need(now).every);
                 }
@@ -138,14 +141,14 @@ impl Machine {
     }
 
     fn need(&self, now: Timestamp) -> Need {
-        // Read often enough that one lost or reordered read does not restart a new leader's wait,
-        // and two do not let a lease expire.
+        // Choose the polling interval. A new leader's wait for the VIP must survive one lost or
+        // reordered read without restarting. A lease must survive two such reads without expiring.
         let of_wait = self.params.longest_gap() * 2 / 5;
         let length = |lease: &Lease| lease.params().lock_delay();
         let length = match self.state {
-            // While waiting for the VIP, already read at the rate that the coming lease needs,
-            // because the reads in flight when it starts are the first to extend it. Skip this if a
-            // response takes longer than that lease lasts.
+            // This host is about to get a lease, and the first reads to extend it will be sent
+            // before it starts. So poll already at the rate that the lease needs. That is pointless
+            // if a read takes longer than the lease lasts.
             State::Waiting(_) => Some(length(&self.lease_from(now, now)))
                 .filter(|lease_length| self.requests.took < *lease_length),
             State::Standby | State::Holding(_) | State::Leaving(_) => self.lease().map(length),

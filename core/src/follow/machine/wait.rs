@@ -15,14 +15,14 @@ use crate::follow::rules::Rule;
 
 #[derive(Debug)]
 pub(super) struct Wait {
-    /// The index of Patroni's leader key. `None` if the key is missing; this host then waits only
-    /// if it was the last to have the VIP.
+    /// The store's modify index of Patroni's leader key, or `None` if the key is missing. Without
+    /// the key there is no leader, and only the host that last had the VIP tries to get it back.
     index: Option<u64>,
     /// When the wait's first read was sent. `read_at` is when its latest read was sent.
     pub(super) began: Timestamp,
     read_at: Timestamp,
-    /// When the wait's first consistent read was sent. If the old leader hands over its lease, the
-    /// new lease counts from this instant.
+    /// When this host sent the first consistent read since it began to wait for the VIP. If the old
+    /// leader hands over its lease, the new lease is backdated to this instant.
     pub(super) confirmed: Option<Timestamp>,
     /// The period in which the leader key is known to have been unchanged. It ends when the last
     /// consistent read was sent.
@@ -65,7 +65,9 @@ enum Patroni {
 }
 
 impl Wait {
-    /// Begins a wait with a read whose response arrived at `now`.
+    /// Starts the waiting period that a new leader must complete before it adds the VIP. The
+    /// arguments describe the read of Patroni's leader that starts the period, and `now` is when
+    /// its response arrived.
     pub(super) fn new(
         params: &FollowerParams,
         now: Timestamp,
@@ -118,12 +120,13 @@ impl Wait {
         }: Read,
         index: Option<u64>,
     ) -> bool {
-        // Restart the wait if two reads are too far apart, because an equal index then does not
-        // prove that this host led throughout. Patroni's API has no real index, and a store that
-        // was restored from a snapshot repeats old ones.
+        // A new leader must see that it has led without a break before it adds the VIP. Two reads
+        // with the same index prove that only if they are close together: Patroni's API has no real
+        // index, and a store that was restored from a snapshot repeats old indexes. So restart the
+        // wait after any gap that is long enough for a restore.
         //
-        // The gap must be too short for a whole restore. It is measured up to the response as well,
-        // because a read may be served at any time before that.
+        // Check the gap both up to the sending of this read and up to its response, because the
+        // store may have served the read at any time in between.
         let has_gap = params.keeps(Rule::WaitHasNoGap)
             && (self.read_at + params.longest_gap() < sent || self.read_at + LOCK_DELAY < now);
         self.read_at = sent;
@@ -173,9 +176,12 @@ impl Wait {
         };
     }
 
-    /// Returns the period waited so far: the time in which the leader key was unchanged and the
-    /// local Patroni did not deny leading. Returns `None` while Patroni responds 503 ("not the
-    /// leader"), or has not been queried.
+    /// Returns how much of a new leader's wait for the VIP has been completed, as a period of time.
+    /// Throughout that period, the leader key was unchanged, and the local Patroni never responded
+    /// 503 ("not the leader").
+    ///
+    /// Returns `None` if Patroni's latest response was 503, or if its first response is still
+    /// awaited.
     pub(super) fn span(&self) -> Option<Span> {
         match self.patroni {
             Patroni::NotQueried => Some(self.key),

@@ -115,7 +115,11 @@ pub enum VipState {
     Duplicate,
     /// The VIP is usable, but another program has made its lifetime longer than the daemon set it.
     Changed,
-    /// The VIP is usable, but its prefix length or its position in the interface's address list
-    /// harms the other addresses.
+    /// The VIP is usable, but should be removed and added again, for one of two reasons:
+    ///
+    /// - It has its subnet's prefix length instead of /32 or /128. If another address in that
+    ///   subnet is added later, the kernel could remove it together with the VIP.
+    /// - It comes before the host's own address in the interface's address list, so the kernel may
+    ///   use it as the source address of the host's own traffic.
     Misplaced,
 }

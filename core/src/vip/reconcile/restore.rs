@@ -23,15 +23,17 @@ pub(super) const EMPTIED: &str = "the interface has just lost this host's own IP
 pub struct OwnAddress {
     /// Whether the interface has an own address of the same family as the VIP.
     pub is_there: bool,
-    /// The option `carrier-delay`. A leader tolerates the loss of its own address for at least as
-    /// long as a loss of the carrier.
+    /// The value of the option `carrier-delay`. If the interface loses the host's regular (non-VIP)
+    /// IP address, the leader waits at least this long before it steps down, as it does after a
+    /// loss of the carrier.
     pub carrier_delay: Duration,
 }
 
 /// The stage of the wait for the host's own address to return.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Wait {
-    /// The loss is recent, so the leader keeps the lock.
+    /// The host's regular IP address has only just disappeared from the interface. The leader keeps
+    /// the lock, in case the address comes back soon.
     Tolerated,
     /// The host's own address has been gone for too long, so this host reports that it cannot hold
     /// the VIP, and another host should lead.
@@ -52,11 +54,12 @@ pub(super) struct RestoreWait {
 }
 
 impl RestoreWait {
-    /// Returns the stage of the wait if the VIP is down and must wait for the host's own address,
-    /// and `None` otherwise.
+    /// Returns whether adding the VIP again must be postponed, because the interface has lost both
+    /// the VIP and the host's regular IP address. Returns `None` if there is no reason to wait, and
+    /// otherwise the stage that the wait has reached.
     ///
-    /// The wait times out, because the interface may be meant to have no address of its own, and no
-    /// other host may be able to lead.
+    /// The wait eventually times out even if the regular address stays missing. That address may
+    /// have been removed on purpose, and this host may be the only one that can lead.
     pub(super) fn wait(&self, now: Timestamp) -> Option<Wait> {
         let since = now.since(self.lost_at.filter(|_| !self.is_up)?);
         match since.checked_sub(self.own.carrier_delay.max(self.lock_delay)) {
@@ -74,9 +77,12 @@ impl RestoreWait {
         })
     }
 
-    /// Records a read of the kernel's state. `has_lifetime` is true if the VIP is meant to be up.
-    /// Returns whether another program has just removed the VIP while the host's own address is
-    /// still there.
+    /// Records whether the interface currently has the VIP (`is_up`) and the host's regular IP
+    /// address (`own`). `has_lifetime` is true if this daemon has added the VIP and still wants to
+    /// hold it.
+    ///
+    /// Returns `true` if another program has just removed the VIP, but has left the regular address
+    /// in place.
     pub(super) fn record(
         &mut self,
         now: Timestamp,

@@ -1,8 +1,10 @@
-//! Pure: learns the lock-delays of other hosts, from their candidate entries and by querying the
-//! store for the session that holds the lock.
+//! Pure: finds out which lock-delays the other hosts use. A host's lock-delay is how long others
+//! must wait after it fails before they take the VIP.
 //!
-//! The query delays no other request, and outlives the role that sent it. Its response is used
-//! however late it arrives.
+//! There are two sources: the keys in which hosts advertise themselves as candidates, and a query
+//! to the store about the session that holds the lock. The query delays no other request. Its
+//! response is used however late it arrives, even if this host has meanwhile changed its role, say
+//! from standby to leader.
 //!
 //! Invariant: the longest known lock-delay never shrinks, because a leader that this host has not
 //! seen may have a lease of that length.
@@ -44,7 +46,8 @@ impl LockDelays {
         }
     }
 
-    /// Returns whether the lock-delay of a holder that was seen is still unknown.
+    /// Returns whether this host is still waiting for the store to tell it the lock-delay of the
+    /// session that it last saw holding the lock.
     pub(crate) const fn is_open(&self) -> bool {
         self.open.is_some()
     }

@@ -1,8 +1,14 @@
-//! Pure: tracks the failures of store requests, and the features that the store has refused.
+//! Pure: tracks which store requests are failing, and which optional features are disabled because
+//! the store has refused them.
 //!
-//! Invariant: there is at most one current problem for each kind of operation. A refused feature
-//! stays disabled until this host asks for a new session, or the store accepts a request that it
-//! has denied before. The liveness check is never enabled during a session that is not bound to it.
+//! Invariants:
+//!
+//! - Each kind of operation has at most one current problem.
+//! - A refused feature stays disabled until this host asks for a new session, or until the store
+//!   accepts a request that it has denied before.
+//! - One feature, the check by which the store detects a dead daemon (the liveness check), can be
+//!   enabled again only for a new session. A session that was created without that check cannot use
+//!   it.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
@@ -103,8 +109,9 @@ impl StoreProblems {
         self.disabled.clear();
     }
 
-    /// Clears the store's refusals when a session ends, because getting the next session may take
-    /// long. Keeps the problems that show an outage.
+    /// Called when this host's session ends. Forgets all recorded errors except those that say that
+    /// the store is unreachable, and enables all features again. This is not left until the next
+    /// session begins, because the status could then show outdated errors for a long time.
     pub(crate) fn end_session(&mut self) {
         self.current
             .retain(|_, problem| problem.kind == FailureKind::Unavailable);

@@ -17,10 +17,12 @@ use crate::election::candidate::GroupRead;
 use crate::election::machine::Machine;
 use crate::election::target::Blocker;
 
-/// The prefix, below the trigger key, of the tombstones: one key for each removed VIP.
+/// The key prefix, below the group's lock key, for tombstones. A tombstone is a key that says that
+/// an operator has removed one VIP from the group.
 ///
-/// [`GroupRead`] has no field for tombstones, so they are among its `reports`, under the names of
-/// their keys. They cannot collide with a host's report, because host names contain no slash.
+/// [`GroupRead`] has no separate field for tombstones. They appear in its `reports` list, which is
+/// otherwise indexed by host name, under names such as `removed/192.0.2.10`. Host names contain no
+/// slash, so the two cannot collide.
 pub const REMOVED: &str = "removed/";
 
 /// Returns whether `read` has a tombstone for the VIP `address`.
@@ -37,7 +39,9 @@ pub fn removed_addresses(machine: &Machine) -> Option<&[IpAddr]> {
     (!core.lacks_tombstones()).then_some(core.group.tombstones().addresses())
 }
 
-/// The tombstones that the last read of the group has shown for this host's VIPs.
+/// Which of the VIPs in this host's config file an operator has removed from the group. The store
+/// has a marker key (a tombstone) for each removed VIP, and this is the result of the latest read
+/// of those keys.
 #[derive(Debug, Default)]
 pub(crate) struct Tombstones {
     is_read: bool,
@@ -71,7 +75,8 @@ impl Tombstones {
         &self.addresses
     }
 
-    /// Returns why this host cannot lead, if all its VIPs are removed.
+    /// Returns the reason why this host cannot lead if an operator has removed from the group every
+    /// VIP that this host's config file lists. Otherwise returns `None`.
     pub(crate) const fn blocker(&self) -> Option<&Blocker> {
         self.blocker.as_ref()
     }

@@ -43,7 +43,8 @@ impl OwnSessions {
         format!("{prefix}-{}", self.next_number)
     }
 
-    /// Records that a session may exist under the current name.
+    /// Advances the counter at the end of session names, so that the next session gets a new name.
+    /// Call this once the store may have created a session under the name that `next_name` returns.
     pub(crate) const fn use_name(&mut self) {
         self.next_number += 1;
     }
@@ -64,7 +65,8 @@ impl OwnSessions {
         self.is_lacking = true;
     }
 
-    /// Records that a session begins. Returns whether a failure had delayed that session.
+    /// Called when this host gets a new session. Returns whether the host was without one for
+    /// longer than usual, because a store request had failed or the VIP could not be removed.
     pub(crate) fn end_lack(&mut self) -> bool {
         core::mem::take(&mut self.is_lacking)
     }
@@ -91,8 +93,9 @@ impl OwnSessions {
         mut entries: impl Iterator<Item = &'a Candidate>,
     ) -> Option<SessionId> {
         let ours = params.options.first_contact?;
-        // Do not search if there is a session record, because other groups may have adopted the
-        // session that it names.
+        // Look for a session left by the previous process only once, and only if that process saved
+        // no session on disk. A saved session must not be destroyed here, because other groups of
+        // this process may have taken it over.
         if core::mem::replace(&mut self.has_searched, true)
             || params.previous_session != PreviousSession::Nothing
             || !params.lease_params.keeps(Rule::PredecessorIsEnded)

@@ -85,7 +85,7 @@ pub(crate) struct VoterSupport {
     warning: Option<Warning>,
 }
 
-/// What the voter list depends on, besides the voters' replies.
+/// The facts about the leader itself that determine which voter list it may write to the store.
 #[derive(Debug)]
 pub(crate) struct ListBasis {
     /// Why this leader cannot have voters, even if hosts reply to its heartbeats.
@@ -106,7 +106,8 @@ struct SentList {
     /// This leader's UDP address in the list.
     address: Option<SocketAddr>,
     others: Vec<Host>,
-    /// The trigger values of `others`, cached because the status shows them after each heartbeat.
+    /// The host names in `others`. They are cached because the status is rebuilt after each
+    /// heartbeat.
     names: Arc<[String]>,
     is_direct: bool,
     /// The index of the lock that the request checks.
@@ -125,15 +126,15 @@ impl VoterSupport {
         self.known.iter().find(|known| known.host == *host)
     }
 
-    /// Returns whether the host with this trigger value has reported that it also runs the store's
-    /// raft leader.
+    /// Returns whether the host named `value` has reported that it also runs the store's raft
+    /// leader.
     pub(crate) fn runs_store_leader(&self, value: &str) -> bool {
         let mut known = self.known.iter();
         known.any(|known| known.host.value == value && !known.is_apart())
     }
 
-    /// Returns the send time of the newest heartbeat to which a host with this trigger value has
-    /// replied.
+    /// Returns when this leader sent the newest heartbeat that the host named `value` has replied
+    /// to.
     pub(crate) fn last_answer_of(&self, value: &str) -> Option<Timestamp> {
         let named = self.known.iter().filter(|known| known.host.value == value);
         named.filter_map(|known| known.answered).max()
@@ -143,9 +144,12 @@ impl VoterSupport {
         self.known.iter().filter_map(|known| known.answered).max()
     }
 
-    /// Records that a consistent read has shown our lock at `index`, referring to the list of
-    /// voters `number`. Each list is written by a compare-and-swap on the lock's index. So any
-    /// other sent list that expects a different index can never be applied, and is forgotten.
+    /// Records the result of a consistent read that shows this host holding the lock. `index` is
+    /// the lock's modify index, and `number` identifies the voter list that is active in the store.
+    ///
+    /// Also forgets the lists whose writes can no longer succeed. Each list is written by a
+    /// compare-and-swap on the lock's index, so a write that expects another index is bound to
+    /// fail.
     pub(crate) fn observe(&mut self, now: Timestamp, index: u64, number: Option<ListNumber>) {
         self.lists
             .retain(|list| list.index == index || number.is_some() && list.number == number);
@@ -156,8 +160,9 @@ impl VoterSupport {
 
     fn enforce(&mut self, now: Timestamp, number: Option<ListNumber>) {
         if core::mem::replace(&mut self.active_list, number).is_none() && number.is_some() {
-            // Allow the next write at once, because the first voter list may name only the host
-            // that replied first.
+            // The store has just accepted this leader's first voter list. That list may be
+            // incomplete, since it is written as soon as one peer replies. Lift the rate limit on
+            // writes, so that the other peers can be added at once.
             self.change_at = now;
         }
     }
@@ -190,9 +195,10 @@ impl VoterSupport {
     ) -> Option<Timestamp> {
         let active_list = self.active_list?;
         if !self.wrote(Some(active_list)) {
-            // The list of voters in the store was written by the previous process. That process may
-            // have another write in flight, with voters that we do not know. So promises extend no
-            // lease until this process has written its own list.
+            // The voter list in the store was written by the daemon that ran before a restart. That
+            // daemon may also have sent a newer list, which could still be applied and whose voters
+            // we do not know. So do not let heartbeat replies extend the lease until this process
+            // has written a list of its own.
             return None;
         }
         let each = lease_params.keeps(Rule::EveryListApplies);
@@ -200,8 +206,9 @@ impl VoterSupport {
             .lists
             .iter()
             .filter(|list| each || list.number == Some(active_list));
-        // Do not rely on a list that has this leader's former IP address. A clone may get that
-        // address, and would then consider itself listed.
+        // Each voter list includes the leader's own IP address. If that address has changed since,
+        // do not extend the lease under that list. A copy of this machine (a cloned VM) could get
+        // the old address, find itself on the list, and take over too early.
         let has_moved = |list: &SentList| list.address.is_some() && list.address != address;
         if lists
             .clone()
@@ -220,12 +227,13 @@ impl VoterSupport {
         }
     }
 
-    /// Returns whether the read `sent` must be ignored, because a response with a higher lock index
-    /// arrived while the read was in flight. Its index would wrongly discard the voter lists that
-    /// were sent since.
+    /// Returns whether the response to the lock read `sent` is outdated and must be ignored. It is
+    /// if another response, with a higher lock index, arrived while this read was in flight. Going
+    /// back to the lower index would make the leader forget voter lists that it has sent since, and
+    /// that may be active in the store.
     ///
-    /// A lower index in a read that was sent after that response is not ignored: it shows a restore
-    /// from a snapshot.
+    /// A read that was sent after that other response is never ignored. If its index is lower, the
+    /// store was restored from a snapshot.
     pub(crate) fn is_overtaken(
         &self,
         sent: Pending,
@@ -254,8 +262,9 @@ impl VoterSupport {
         self.wants_confirmation |= lease_params.may_be_direct();
     }
 
-    /// Resets the state of the fast takeover, and any warning that the store is about to lose its
-    /// quorum, because this host begins a new tenure as leader.
+    /// Resets the state left from the last time that this host led. Called when it becomes the
+    /// leader again. This clears the decision whether to permit a fast takeover, and any warning
+    /// that the store is about to lose its quorum.
     pub(crate) fn forget_mode(&mut self) {
         (self.wants_direct, self.must_write) = (false, false);
         (self.obstacle, self.missed_at, self.warning) = (None, None, None);
@@ -280,9 +289,11 @@ impl VoterSupport {
         ours
     }
 
-    /// Returns, for the status, the voters that extend this leader's lease if the store is
-    /// unreachable, or why there are none. `needed` means that the lease already rests only on
-    /// these voters.
+    /// Returns what the status shows about this leader's voters (the peers that let it keep the VIP
+    /// during a store outage): their names, or the reason why there are none.
+    ///
+    /// The argument `needed` is copied into the result. It is true if the store has stopped
+    /// confirming the lock, so that the leader keeps the VIP only thanks to the voters.
     pub(crate) fn shown(
         &self,
         now: Timestamp,
@@ -321,9 +332,14 @@ impl VoterSupport {
         let usual = params.lease_params;
         let direct = usual.direct();
         let is_kept = basis.is_fenced || !usual.keeps(Rule::LeaseFollowsList);
-        // The first list of voters must never permit the fast takeover; only a list that replaces
-        // another one may. A restarted daemon that finds no list takes a long lease. That would be
-        // unsafe if a delayed write then let a voter take over after the short lock-delay.
+        // A voter list can allow standbys to take the lock after a short wait (the fast takeover).
+        // Never allow that in the first list, only in one that replaces another. Otherwise this
+        // could happen:
+        //
+        // 1. The daemon sends a first list that allows the fast takeover, and restarts.
+        // 2. The new process finds no list in the store, and so takes a long lease.
+        // 3. The delayed write is applied, and a standby takes over while that lease is still
+        //    running.
         let active_list = self.active_list;
         let follows_list = active_list.is_some() || !usual.keeps(Rule::ShortListFollowsList);
         let is_direct = self.wants_direct && is_kept && follows_list;
@@ -341,9 +357,10 @@ impl VoterSupport {
                 && list.is_direct == is_direct
                 && list.address == address
         };
-        // Skip the write only if every list that we have sent matches the wanted one. A write that
-        // got no response may still be applied until the lock's index changes, so an outdated one
-        // must be superseded.
+        // Skip the write if the store has the wanted voter list, and no different list may still
+        // arrive. An earlier write that got no response can take effect at any time while the
+        // lock's index stays the same. If that write had a different list, write again, which
+        // changes the index and so cancels it.
         let is_right = match self.wrote(active_list) {
             true => self.lists.iter().all(is_as_wanted) && !self.must_write,
             false => active_list.is_none() && !is_guarded,
@@ -397,11 +414,13 @@ impl VoterSupport {
         self.change_at = now + LIST_INTERVAL * params.pacing.voter_time_factor;
     }
 
-    /// Handles the response to the write of a voter list. Returns `None` if `op` is another
-    /// request.
+    /// Handles the store's response to a write of the voter list. Returns:
     ///
-    /// The inner value is the request if the write has succeeded and no read has superseded it.
-    /// Such a write confirms the lock, and extends the lease.
+    /// - `None` if `op` is not that write.
+    /// - `Some(Some(request))` if the write succeeded. That proves that this host holds the lock,
+    ///   so the caller can extend the lease.
+    /// - `Some(None)` if the write failed, or if its response is outdated because a read has
+    ///   already shown another lock index.
     pub(crate) fn completed(
         &mut self,
         now: Timestamp,
@@ -410,16 +429,17 @@ impl VoterSupport {
     ) -> Option<Option<Pending>> {
         let writing = &mut self.writing;
         let (sent, index, number) = writing.take_if(|(pending, ..)| pending.op == op)?;
-        // Keep even a refused list among the possibly active ones until the next consistent read.
-        // The request may have been sent twice, through two endpoints, and refused only because the
-        // first copy was applied.
+        // Even if the store refused the write, assume until the next consistent read that the new
+        // voter list may be active. The request may have been sent twice, through two endpoints,
+        // and the second copy refused only because the first had succeeded.
         if result.is_err() || self.lock_index != Some(index) {
             self.wants_confirmation |=
                 matches!(result, Err(failure) if failure.kind == FailureKind::Changed);
             return Some(None);
         }
-        // The write has changed the lock's index, so all other sent lists are replaced or can no
-        // longer be applied.
+        // The write succeeded, so forget all other voter lists that we have sent. Any that was
+        // applied earlier is now overwritten. Any still in flight will fail its compare-and-swap,
+        // because this write has changed the lock's index.
         self.lists
             .retain(|list| number.is_some() && list.number == number);
         self.enforce(now, number);
@@ -448,8 +468,9 @@ impl VoterSupport {
         let answering = |known: &&KnownHost| known.answered.is_some_and(|at| now < at + silent_for);
         let mut voters: Vec<&KnownHost> = self.known.iter().collect();
         voters.retain(answering);
-        // List only one host per trigger value. Another host with the same value waits like any
-        // unlisted host.
+        // If several hosts have the same name, such as a VM and its clone, list only one as a
+        // voter. If this leader fails, the others must wait as long as any non-voter before they
+        // take the lock.
         voters.dedup_by(|one, other| one.host.value == other.host.value);
         let is_any_ready = voters.iter().any(|voter| voter.is_ready);
         if voters
@@ -464,7 +485,8 @@ impl VoterSupport {
         }
     }
 
-    /// Records that a heartbeat was due which asks the peers to promise not to take the lock.
+    /// Records the time of the leader's latest heartbeat that asks the peers to promise not to take
+    /// the lock. This is called when the heartbeat is due, even if there is no peer to send it to.
     pub(crate) const fn record_heartbeat(&mut self, now: Timestamp) {
         self.requested_at = Some(now);
     }

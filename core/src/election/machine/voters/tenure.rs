@@ -37,8 +37,9 @@ impl Tenure {
     pub(crate) fn follow(&mut self, lease_params: LeaseParams) -> bool {
         let before = self.lease;
         if *before.params() != lease_params {
-            // Peers may extend a lease only for a limited time after the store last confirmed the
-            // lock. Apply that limit here too, so that a switch to a longer lease cannot exceed it.
+            // Recompute the lease with the new timing, but cap it. A leader may keep the VIP only
+            // for a limited time (normally 10 minutes) after the store last confirmed its lock.
+            // Without the cap, switching to a longer lease could exceed that time.
             self.lease = Lease::vouched(lease_params, before.confirmed_at(), self.confirmed_at);
         }
         self.lease.end() < before.end()
@@ -69,9 +70,10 @@ impl Tenure {
     pub(crate) fn vouch(&mut self, now: Timestamp, vouched_at: Timestamp) {
         let lease_params = *self.lease.params();
         let lease = Lease::vouched(lease_params, vouched_at, self.confirmed_at);
-        // Each extension makes the daemon refresh the VIP's lifetime in the kernel, so extend only
-        // about as often as the store confirms the lock. But if nftables rules enforce the lease,
-        // extend it on every reply: that lease is short, and an extension is cheap.
+        // Decide how much later the new lease must end to be worth applying. Normally each
+        // extension costs a refresh of the VIP's lifetime in the kernel, so extend only about as
+        // often as the store confirms the lock. A lease that nftables enforces is short and cheap
+        // to extend, so every heartbeat reply extends such a lease.
         let step = match lease_params.is_fenced() {
             true => Duration::ZERO,
             false => lease_params.confirm_interval() * 3 / 4,

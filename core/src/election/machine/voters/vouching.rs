@@ -26,13 +26,14 @@ pub(crate) struct Vouching {
     /// with a new one.
     tenure: VecDeque<SessionId>,
     list: Option<ListNumber>,
-    /// Whether this host refuses to extend any leader's lease. That is so, for example, if the lock
-    /// was last seen missing, released, or lost by a leader that had no voters.
+    /// Whether this host believes that the group has no leader, and so extends no host's lease. For
+    /// example, the lock's key is missing, or the lock was released, or its session ended while the
+    /// leader had no voters to keep it going.
     is_vacant: bool,
     /// The sessions of former leaders. This host no longer extends their leases.
     over: VecDeque<SessionId>,
-    /// A session that sends heartbeats as if it led, although another session was seen holding the
-    /// lock, and since when it has done so.
+    /// A session that keeps sending leader heartbeats although the store shows another session
+    /// holding the lock. The timestamp is when this host first noticed that.
     unknown_leader: Option<(SessionId, Timestamp)>,
     /// A leader that wants to step down but still holds the lock, and until when this host declines
     /// to extend its lease.
@@ -40,7 +41,8 @@ pub(crate) struct Vouching {
 }
 
 impl Vouching {
-    /// Records a promise not to take the lock that was made at or before `now`.
+    /// Records that this host has promised the leader not to take the lock. The promise counts from
+    /// `now`, even if it was made earlier.
     pub(crate) fn promise(&mut self, now: Timestamp) {
         self.last_at = self.last_at.max(Some(now));
     }
@@ -58,9 +60,11 @@ impl Vouching {
         !self.is_vacant && !self.over.contains(leader) && !is_suspended
     }
 
-    /// Records a heartbeat in which `leader` asks this host to extend its lease. If the lock's last
-    /// known state rules out any leader, this host refuses that session until it is seen holding
-    /// the lock.
+    /// Records that the session `leader` has sent a heartbeat that asks this host to extend its
+    /// lease.
+    ///
+    /// If this host believes that the group has no leader, the sender is probably a former one. Its
+    /// requests are then declined until the store shows that session holding the lock.
     pub(crate) fn record_heartbeat(&mut self, now: Timestamp, leader: &SessionId) {
         self.suspended.take_if(|(_, until)| now >= *until);
         if self.is_vacant {
@@ -68,7 +72,8 @@ impl Vouching {
         }
     }
 
-    /// Stops vouching for any leader until the lock's state is recorded again.
+    /// Makes this host decline all requests to extend a leader's lease, until it next learns the
+    /// lock's state from the store.
     pub(crate) fn refuse(&mut self) {
         self.is_vacant = true;
     }
@@ -104,7 +109,8 @@ impl Vouching {
         self.last_at
     }
 
-    /// Returns whether a session belongs to the last tenure that was seen.
+    /// Returns whether the last known leader has used `session` during its current, unbroken time
+    /// as leader.
     pub(crate) fn is_in_tenure(&self, session: &SessionId) -> bool {
         self.tenure.contains(session)
     }
@@ -123,12 +129,14 @@ impl Vouching {
             .1
     }
 
-    /// Stops vouching for `leader` until it is seen to hold the lock.
+    /// Makes this host decline the requests of the session `leader` to extend its lease, until the
+    /// store shows that session holding the lock.
     pub(crate) fn dismiss(&mut self, leader: &SessionId) {
         remember(&mut self.over, leader.clone());
     }
 
-    /// Stops vouching for `leader` until `until`.
+    /// Makes this host decline the requests of the session `leader` to extend its lease, until the
+    /// time `until`.
     pub(crate) fn suspend(&mut self, leader: SessionId, until: Timestamp) {
         self.suspended = Some((leader, until));
     }

@@ -20,15 +20,17 @@ use crate::election::status::LongLeaseReason;
 use crate::election::time::Timestamp;
 use crate::election::voters::{ListNumber, VoterKind};
 
-/// For how long all voters must have replied on time before the leader permits a fast takeover
-/// again. Together with the write of the voter list, that takes less than a second.
+/// After a late heartbeat reply, how long all voters must reply on time before the leader permits
+/// the fast takeover again. The value is just under 1 s, so that this wait plus the following write
+/// to the store take less than a second.
 const STEADY: Duration = Duration::from_millis(900);
 
 impl VoterSupport {
-    /// Returns the lease timing that this leader must use. With the fast takeover, a standby takes
-    /// the lock after a shorter wait, so the lease must be shorter too. The short timing applies
-    /// while the leader wants to permit that takeover, or may already have done so. Otherwise this
-    /// returns `usual`.
+    /// Returns the lease timing that this leader must use: either `usual`, or a shorter one.
+    ///
+    /// A leader can permit standbys to take its lock after a shorter wait (the fast takeover), and
+    /// its lease must then be shorter too. So the short timing applies if the leader intends to
+    /// give that permission, or if the store may already have it.
     pub(crate) fn tenure_params(&self, usual: LeaseParams) -> LeaseParams {
         let is_direct = self.wants_direct || self.may_have_direct_list();
         match is_direct && usual.keeps(Rule::LeaseFollowsList) {
@@ -37,18 +39,21 @@ impl VoterSupport {
         }
     }
 
-    /// Returns whether a voter list of this process that permits a fast takeover may be active in
-    /// the store.
+    /// Returns whether this process may have permitted a fast takeover. That is so if it has sent
+    /// the store a voter list with that permission, and the list is active or may yet be applied.
     pub(crate) fn may_have_direct_list(&self) -> bool {
         self.lists.iter().any(|list| list.is_direct)
     }
 
-    /// Returns whether a consistent read that shows the lock as ours is enough to start or extend a
-    /// lease. `list` is the list of voters that the lock refers to.
+    /// Returns whether this host may start or extend its lease just because a consistent read shows
+    /// that it holds the lock. `list` identifies the voter list that is active in the store.
     ///
-    /// A read is not enough if that list permits the fast takeover, because a voter's request to
-    /// take the lock may already be in flight. Nor is it enough if another process wrote the list:
-    /// that list may permit the takeover too, or be about to be replaced by one that does.
+    /// It may not in two cases:
+    ///
+    /// - The list permits standbys to take a lock that is still held (the fast takeover). Such a
+    ///   request may already be in flight.
+    /// - An earlier process wrote the list. This process cannot rule out that the earlier one gave
+    ///   that permission, perhaps in a write that is still in flight.
     pub(crate) fn read_gives_lease(
         &self,
         list: Option<ListNumber>,
@@ -93,8 +98,9 @@ impl VoterSupport {
         } else {
             self.missed_at.map(|_| LongLeaseReason::MissedVoter)
         };
-        // Shorten the lease only if more than half of the short lease would be left, so that it
-        // lasts until the voters' next replies.
+        // Permitting the fast takeover means switching to a shorter lease, which counts from the
+        // same start as the current one. Switch only if more than half of the shorter lease is
+        // still ahead. Otherwise it could expire before the next heartbeat replies extend it.
         let shortened = Lease::new(usual.direct(), lease.confirmed_at());
         let may_begin = shortened.left(now) > usual.direct().span() / 2;
         let was_wanted = self.wants_direct;
@@ -106,10 +112,11 @@ impl VoterSupport {
         }
     }
 
-    /// Updates whether a voter's reply is overdue.
+    /// Updates whether any voter is late in replying to this leader's heartbeats.
     ///
-    /// Whenever another host stops replying, also schedules a write of the voter list, even an
-    /// unchanged one. That host may be missing our heartbeats, and the write shows it that this
+    /// When a peer stops replying, the heartbeats may not be reaching it, and it may think that the
+    /// leader is dead. So this also schedules a write of the voter list, even if the list is
+    /// unchanged. The peer sees that write through its watch on the store, and so learns that the
     /// leader is alive.
     fn update_missed_voter(
         &mut self,

@@ -15,8 +15,9 @@ use crate::election::rules::Rule;
 use crate::election::time::Timestamp;
 use crate::election::voters::{Host, MachineId, VoterKind};
 
-/// For how long a candidate that has stopped replying is presumed dead. A host that is still a
-/// candidate after this time is alive, and only its datagrams are being lost.
+/// The longest gap in a standby's heartbeat replies that is taken as a sign that it has died. The
+/// store would have dropped a dead standby within this time. So if the store still lists it after a
+/// longer gap, the standby is alive and only its datagrams are being lost.
 const PRESUMED_DEAD_FOR: Duration = Duration::from_secs(30);
 
 #[derive(Debug)]
@@ -30,14 +31,16 @@ pub(super) struct KnownHost {
     pub(super) answered: Option<Timestamp>,
     /// When this host's entry was first read from the store.
     met_at: Option<Timestamp>,
-    /// What this host has declared about itself in its last reply to a heartbeat, for example that
-    /// it also runs the store's raft leader. `Sparse` until its first reply, which rules out the
-    /// fast takeover.
+    /// How reliably this host replies to heartbeats, according to its own last reply. Until it has
+    /// replied, assume that it answers only some heartbeats (`Sparse`). A leader with such a voter
+    /// does not permit the fast takeover.
     pub(super) voter: VoterKind,
 }
 
 impl KnownHost {
-    /// Returns the host that an entry describes, or `None` if that host has vouching turned off.
+    /// Builds the record of a peer from the details that it has published in the store. Returns
+    /// `None` if the peer has published no machine id, which means that it does not help to extend
+    /// a leader's lease.
     fn new(
         value: &str,
         machine: Option<MachineId>,
@@ -82,14 +85,14 @@ impl VoterSupport {
         let missed = params.options.peer_interval.unwrap_or_default() * MISSED_BEATS;
         let missed = missed.max(params.pacing.min_voter_silence);
         let last = self.last_answer_of(&candidate.value);
-        // Measure how far the candidate's last reply lags behind. Normally, compare it with our own
-        // last heartbeat. In three cases, missing replies mean little, so compare it with the other
-        // hosts' newest reply instead:
+        // Measure how long the candidate has been silent: normally the time from the last heartbeat
+        // that it answered to the last one that we sent. In three cases, even a live host's replies
+        // may be missing, so measure only up to the last heartbeat that any peer answered:
         //
-        // - A process with many groups processes few of the replies.
-        // - Peers stop answering a leader that wants to step down.
-        // - After a whole session TTL, a crashed host would have lost its entry, so a firewall is
-        //   more likely.
+        // - This process has so many groups that it skips most replies.
+        // - This leader wants to step down, so its peers deliberately stop replying.
+        // - The candidate has been silent for a whole session TTL, yet the store still lists it. A
+        //   firewall is then more likely than a crash.
         let expects_answers = params.pacing.allows_short_lease && !is_stepping_down;
         let is_recent = |at: &Timestamp| last > Some(at.before(params.lease_params.ttl()));
         let requested_at = self
@@ -103,8 +106,9 @@ impl VoterSupport {
             && silence.is_some_and(|silence| missed < silence && silence < PRESUMED_DEAD_FOR)
     }
 
-    /// Returns the hosts that reach the store, but have not replied to this leader's heartbeats for
-    /// a long time. `since` is the start of the tenure.
+    /// Returns the names of the peers that have a live session in the store, but have long left
+    /// this leader's heartbeats unanswered. The silence counts at the earliest from `since`, when
+    /// this host became the leader.
     pub(crate) fn unreachable_hosts(
         &self,
         now: Timestamp,
@@ -167,15 +171,18 @@ impl VoterSupport {
         for host in &mut entered {
             host.met_at.get_or_insert(now);
         }
-        // Sort hosts with the same trigger value next to each other, in an order that does not
-        // depend on which of them wrote its entry last.
+        // Sort by host name, so that hosts with the same name (such as a VM and its clone) are
+        // adjacent. Break ties in a fixed way, so that the order does not depend on which of them
+        // wrote to the store last.
         entered.sort_by(|one, other| one.rank().cmp(&other.rank()));
         *known = entered;
     }
 
-    /// Records that the host identified by the secret `by` has answered the heartbeat sent at
-    /// `requested_at`, promising not to take the lock. Updates all matching entries, because a
-    /// renamed host may have one under each name for a while.
+    /// Records a peer's reply to the heartbeat sent at `requested_at`. With that reply, the peer
+    /// promises not to take the lock.
+    ///
+    /// `by` is the peer's secret, which identifies it. All known hosts with that secret are
+    /// updated, because a renamed host may be known under both names for a while.
     pub(crate) fn vouched(&mut self, requested_at: Timestamp, by: &Secret, voter: VoterKind) {
         let known = self.known.iter_mut();
         for known in known.filter(|known| known.contact.secret == *by) {

@@ -23,18 +23,21 @@ use crate::election::rules::Rule;
 use crate::election::status::NoVotersReason;
 use crate::election::time::Timestamp;
 
-/// For how long a leader heeds a warning that the store is about to lose its quorum. The etcd
-/// member whose shutdown caused the warning has stopped by then, so a store that still responds has
-/// kept or regained its quorum.
+/// How long a warning that the store is about to lose its quorum stays valid.
+///
+/// A machine sends the warning just before it stops its etcd member, which takes less than this
+/// time. If the store still responds afterwards, it has kept or regained its quorum, and the
+/// warning is obsolete.
 const WARNING_LASTS: Duration = Duration::from_secs(30);
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Warning {
     index: u64,
     at: Timestamp,
-    /// Whether a peer has answered a heartbeat since the warning. The leader can then rely on that
-    /// peer, and no longer lists itself as its only voter. If the peer stops replying later, the
-    /// cause may be unrelated to the warning.
+    /// Whether any peer has replied to a heartbeat since the leader was warned that the store is
+    /// about to lose its quorum. If so, that peer can extend the lease during the outage, and the
+    /// leader need not list itself as its only voter. This stays true if the peer later goes
+    /// silent, because that may be a real failure and not the planned shutdown.
     has_voter: bool,
 }
 
@@ -86,12 +89,13 @@ impl VoterSupport {
             && lease_params.keeps(Rule::WarningWaitsForList)
     }
 
-    /// Returns whether this leader should list itself as its only voter, which lets it keep the VIP
-    /// without the store. It should if it was warned that the store is about to lose its quorum,
-    /// and no peer answers its heartbeats.
+    /// Returns whether this leader should write a voter list that names only itself. Such a list
+    /// makes all other hosts wait for minutes before a takeover, so the leader can keep the VIP
+    /// through a store outage without help. It is wanted if the leader was warned that the store is
+    /// about to lose its quorum, and no peer answers its heartbeats.
     ///
-    /// The leader needs a UDP address for that. Without one, the next process on this host would
-    /// not recognise itself on the list.
+    /// Returns `false` if the leader has no UDP address. Hosts recognise themselves on the list by
+    /// that address, so after a restart this host would have to wait for minutes too.
     pub(super) fn wants_leader_only_list(
         &self,
         now: Timestamp,
@@ -110,8 +114,9 @@ impl VoterSupport {
             )
     }
 
-    /// Returns whether the leader is its own only voter, on every list of voters that the store may
-    /// currently hold.
+    /// Returns whether this leader needs no peer's reply to extend its lease, because its voter
+    /// list names no other host. If a write of the list is still unconfirmed, that must be true of
+    /// both the old and the new list.
     pub(crate) fn lists_no_other_host(&self, lease_params: &LeaseParams) -> bool {
         let mut lists = self.lists.iter();
         match lease_params.keeps(Rule::LeaderOnlyListIsConfirmed) {
