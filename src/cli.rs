@@ -141,11 +141,11 @@ impl Cli {
         prefix.parse::<u8>().ok().and(address.parse().ok())
     }
 
-    /// Returns the unparsed value of `--ip`, if it names the VIP that `retire` or `resume` should
-    /// act on.
+    /// Returns the unparsed VIP argument of `retire --ip VIP` or `resume --ip VIP`.
     ///
-    /// Returns `None` if `--interface` is also given, or in Patroni mode. `--ip` then has the same
-    /// meaning as for the daemon: it configures the VIP without a config file.
+    /// Returns `None` in Patroni mode, or if `--interface` is also given. In those cases `--ip` is
+    /// not an argument of the command, but the daemon option that configures a VIP without a config
+    /// file.
     fn tombstone_argument(&self) -> Option<&str> {
         let takes_vip = matches!(self.command, Some(Command::Retire | Command::Resume));
         let is_alone = self.flags.get(INTERFACE.name).is_none() && !self.follows();

@@ -228,10 +228,11 @@ pub struct Session {
     pub ttl: Duration,
     /// The lock-delay: at most 60 s, and at least 1 s with [`Config::manage_vip`].
     pub lock_delay: Duration,
-    /// The lock-delay for a fast takeover, in which a standby takes the lock once the leader's
-    /// heartbeats stop, without waiting for its session to expire.
+    /// How long a standby waits after the leader's last heartbeat before it takes the lock, without
+    /// waiting for the leader's session to expire (a "fast takeover").
     ///
-    /// This can be below 1 s, whereas `lock_delay` replaces such a short value with 3 s.
+    /// A configured value below 1 s is kept in this field. The field `lock_delay` is set to 3 s in
+    /// that case.
     pub direct_lock_delay: Duration,
     /// Whether `lock-delay` was set explicitly, rather than left at its default.
     pub chose_lock_delay: bool,

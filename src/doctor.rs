@@ -69,10 +69,11 @@ pub(crate) enum Error {
     Runtime(#[source] io::Error),
 }
 
-/// Starts the checks of `config` with those that read files as the daemon's user. That switches the
-/// Unix groups of the whole process, so call this for every daemon before any call to [`run`].
+/// Runs the first phase of `doctor` for one daemon's `config`, including the checks that read files
+/// as the daemon's user.
 ///
-/// The parameters are described at the fields of [`Examination`].
+/// Acting as that user changes the Unix groups of the whole process. So call this for every daemon
+/// before any call to [`run`]. The parameters are described at the fields of [`Examination`].
 ///
 /// # Errors
 ///

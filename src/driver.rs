@@ -258,9 +258,11 @@ impl<S: Store, C: Clock, M: SessionRecorder, O: Peers> Driver<S, C, M, O> {
         }
     }
 
-    /// Returns whether the group can sleep past `deadline`, because that is only the timeout for
-    /// the leader's heartbeats and the process's shared socket will wake the group if they stop.
-    /// With their own timers, thousands of groups would each wake several times a second.
+    /// Returns whether the group needs no timer for `deadline`.
+    ///
+    /// That is so if `deadline` is the timeout for the leader's heartbeats, and the shared UDP
+    /// socket already monitors those heartbeats. The socket wakes the group when one is overdue.
+    /// With a timer each, thousands of groups would wake several times a second.
     fn is_silence_reported(&self, deadline: Option<(Timestamp, DeadlineReason)>) -> bool {
         let is_for_silence = matches!(deadline, Some((_, DeadlineReason::Silence)));
         let leader = self.machine.listens_to().filter(|_| is_for_silence);
@@ -327,12 +329,14 @@ impl<S: Store, C: Clock, M: SessionRecorder, O: Peers> Driver<S, C, M, O> {
         }
     }
 
-    /// Handles the request to stop. Returns `Event::Stop` unless the stop must be delayed.
+    /// Handles the request to stop, and returns the event to process next.
     ///
-    /// If `stop_notice` is set, this host first tells its peers that it is stopping, and delays the
-    /// stop. A leader whose short lease depends on this host's heartbeat replies can then switch to
-    /// a long lease. In that case, returns the leader's newest unprocessed heartbeat, if any, which
-    /// shows whether its lease is short.
+    /// Without `stop_notice`, returns `Event::Stop`. With it, the stop is delayed and the leader is
+    /// warned. A leader with a short lease depends on this host's heartbeat replies, and needs time
+    /// to switch to a long lease.
+    ///
+    /// When the stop is delayed, returns the leader's newest unprocessed heartbeat, if any. It
+    /// shows whether the lease is still short.
     fn announce_stop(&mut self) -> Option<Event> {
         let Some(notice) = self.pacing.stop_notice else {
             return Some(Event::Stop);
@@ -406,9 +410,11 @@ impl<S: Store, C: Clock, M: SessionRecorder, O: Peers> Driver<S, C, M, O> {
         self.send_store_notice(now);
     }
 
-    /// If this host leads but cannot reach the store, tells the other hosts so by datagram. A
-    /// process with more than 100 groups skips this: its groups exchange no probe reports, and the
-    /// datagrams would wake thousands of groups.
+    /// If this host leads but cannot reach the store, tells the other hosts so with a `ProbeReport`
+    /// datagram.
+    ///
+    /// A process with more than 100 groups does not use that message type at all. Sending it would
+    /// wake thousands of groups on the other hosts.
     fn send_store_notice(&mut self, now: Timestamp) {
         if now >= self.store_notice_due
             && !self.pacing.has_worker_threads
@@ -421,15 +427,17 @@ impl<S: Store, C: Clock, M: SessionRecorder, O: Peers> Driver<S, C, M, O> {
         }
     }
 
-    /// Selects the leader whose VIP this standby probes. While the store is unreachable, only these
-    /// probes show whether any host has the VIP.
+    /// Starts, stops or retargets this standby's probes of the VIP, according to who leads now.
+    /// During a store outage, these probes are the only way to tell whether any host has the VIP.
     fn follow_address(&mut self, status: &mut Status) {
         let (rank, standbys) = self.machine.rank_among_standbys(status.holder.as_ref());
         self.runner.peers.set_rank(rank, standbys);
         let problem = status.problem.as_ref();
-        // With no known leader, probe the VIP only during a store outage or a long wait for a lost
-        // leader. Do not probe just before a takeover: a late proxy ARP reply could be mistaken for
-        // a reply to the takeover's own probe, which checks that the VIP is free.
+        // If no leader is known, probe the VIP in only two cases: the store is unreachable, or this
+        // host must wait a long time because a vanished leader may still have the VIP.
+        //
+        // In other cases a takeover may be imminent, and it sends its own probe to check that the
+        // VIP is free. A late proxy ARP reply to one of our probes would make the VIP look taken.
         let is_unknown = status.holder.is_none()
             && !matches!(status.phase, Phase::Leading(_))
             && (problem.is_some_and(|problem| problem.kind == FailureKind::Unavailable)
@@ -534,9 +542,10 @@ impl<S: Store, C: Clock, M: SessionRecorder, O: Peers> Driver<S, C, M, O> {
 
     fn listen_for_claims(&mut self) {
         if !self.machine.heeds_claims() {
-            // Stop listening for other machines' claims to the VIP, but not until the step-down has
-            // finished. Without a listener, this host answers a claim by announcing the VIP. Claims
-            // come in bursts, so it would announce a VIP that it is just removing.
+            // Keep the `claims` receiver until this host has finished stepping down. While no
+            // receiver exists, our ARP/NDP code defends the VIP: it answers another machine's claim
+            // with an announcement. Claims come in bursts, so dropping the receiver early would
+            // announce a VIP that we are removing.
             self.claims.take_if(|_| !self.machine.uses_permit());
         } else if self.claims.is_none() {
             self.claims = self
@@ -558,8 +567,9 @@ impl<S: Store, C: Clock, M: SessionRecorder, O: Peers> Driver<S, C, M, O> {
             return;
         };
         self.snapshot_tx.send_if_modified(|snapshot| {
-            // Leave the published lease alone if its parameters have changed. The transition log
-            // detects that change by comparing the next full status with the published one.
+            // Update the lease in the snapshot only if its timing parameters are unchanged. A
+            // change of parameters must be logged, and the logger detects it by comparing the next
+            // status with this snapshot.
             if let Phase::Leading(shown) = &mut snapshot.status.phase
                 && shown.params() == lease.params()
             {

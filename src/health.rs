@@ -86,12 +86,13 @@ impl Sources {
     }
 }
 
-/// Publishes this host's health on `sender`, and the health of each group that has subscribed to a
-/// Consul check in `groups`. Runs until all receivers of `sender` are dropped. Aborting it leaves
-/// no child process behind.
+/// Monitors this host's health, and publishes it on `sender`. Also polls the Consul checks that
+/// individual groups depend on, and publishes their results through `groups`.
 ///
-/// The sources may change meanwhile. A new probe starts from the last known health, so that a
-/// single result does not flip it.
+/// Runs until all receivers of `sender` are dropped. Aborting it leaves no child process behind.
+///
+/// A reload may change `sources`. A new probe starts from the last known health, so that a single
+/// result does not flip it.
 pub async fn run(
     group: &str,
     sources: watch::Receiver<Sources>,

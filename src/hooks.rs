@@ -57,7 +57,7 @@ pub struct About {
 pub(crate) enum FirstReport {
     /// Run the hook for the current state, as soon as it is known.
     TheBeginning,
-    /// Run hooks only for later changes of state.
+    /// Run no hook for the group's current state, only for changes from now on.
     NowOn,
 }
 
@@ -104,10 +104,14 @@ pub(crate) async fn run_hooks(
     );
 }
 
-/// Runs the hook for each new `state`, until its sender is dropped. `reported` is the state whose
-/// hook ran last. While that state is "leader", a notification on `added` runs `on-address`.
+/// Runs the matching hook each time this host's role in `state` changes. Returns when the sender of
+/// `state` is dropped.
 ///
-/// The configured commands may change meanwhile. A new one runs at the next change of state.
+/// - `hooks` has the configured commands. A changed command is first used at the next change of
+///   state.
+/// - `reported` is the last state for which a hook has already run.
+/// - `added` signals that a VIP was added. If `on-leader` was the last role hook to run, this runs
+///   `on-address`.
 pub async fn run(
     about: About,
     hooks: watch::Receiver<Hooks>,
@@ -121,9 +125,10 @@ pub async fn run(
         let mut newest = state.borrow_and_update().clone();
         had_state |= newest.is_some();
         if had_state && newest.is_none() {
-            // The state has become `None`: another program has the VIP on this host, and may undo
-            // what the last hook did. So forget which hook ran last, to let it run again later. The
-            // exception is `on-leader`, which must first be followed by `on-standby`.
+            // Another program now has the VIP on this host, which is signalled as `None`. That
+            // program may undo the effect of our last hook, so forget that the hook ran, and let it
+            // run again later. If the last hook was `on-leader`, run `on-standby` instead, because
+            // those two must always come in pairs.
             reported.take_if(|last| last.role != HookKind::Leader);
             newest = reported.as_ref().map(state::after_leading);
         }
@@ -207,7 +212,8 @@ async fn passes(state: &mut watch::Receiver<Option<HookState>>) -> bool {
             .is_none_or(|state| state.role != HookKind::Fault)
     };
     let over = timeout(FAULT_SETTLES, state.wait_for(is_over)).await;
-    // If the channel is closed, nothing can end the fault any more.
+    // Return true only if the `Fault` state ended before the timeout. If the sender was dropped,
+    // the state stays `Fault` forever.
     over.is_ok_and(|over| over.is_ok())
 }
 

@@ -40,8 +40,9 @@ pub enum PeerUpdate {
     /// Another host has sent a datagram. When groups share heartbeats, each group receives only
     /// some of them.
     Received(Received),
-    /// The leader's heartbeats are overdue. The socket has watched for them on the group's behalf
-    /// so far; from now on, the group must run the heartbeat timeout itself.
+    /// The leader's next heartbeat is overdue. Until now, the group needed no timer, because the
+    /// shared socket monitored the heartbeats. The group must now start its own timer for the
+    /// heartbeat timeout.
     Silence,
     /// The latest heartbeat reply from each host that has promised not to take the lock.
     Vouched(Vec<VoterAnswer>),
@@ -87,8 +88,10 @@ pub trait Peers: Send {
     fn next_update(&mut self, leader: Option<SessionId>)
     -> impl Future<Output = PeerUpdate> + Send;
 
-    /// Returns the newest heartbeat of `leader`, if the socket has received it but not yet passed
-    /// it to this group. Call this before concluding that the leader's heartbeats have stopped.
+    /// Returns the newest heartbeat from `leader`, if this group has not seen it yet.
+    ///
+    /// The socket does not wake a group for every heartbeat. So call this before concluding that
+    /// the leader's heartbeats have stopped.
     fn unheard(&mut self, leader: &SessionId) -> Option<Received>;
 
     /// Returns whether [`next_update`](Self::next_update) will report when this leader's heartbeats stop, so that

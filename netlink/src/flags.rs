@@ -1,4 +1,7 @@
-//! Applier: reads and sets interface flags by ioctl. Such a read does not wait for the rtnl lock.
+//! Applier: reads and sets a network interface's flags, such as `IFF_UP`, with ioctl(2).
+//!
+//! Reading the flags by ioctl does not block on the kernel's global network configuration lock
+//! (rtnl).
 
 use std::net::{Ipv4Addr, UdpSocket};
 use std::os::fd::AsRawFd;

@@ -1,11 +1,12 @@
-//! Applier: tunes the C library's allocator (mallopt(3)). This lives here because the daemon's
-//! crate has no unsafe code. Apply the settings before starting threads; [`trim`] may be called at
-//! any time.
+//! Applier: tunes the C library's allocator (mallopt(3)). The module is in this crate because the
+//! daemon's crate has no unsafe code. Apply the settings before starting threads; [`trim`] may be
+//! called at any time.
 
 /// Makes the allocator return large blocks to the kernel when they are freed.
 ///
-/// Unless the mmap threshold is set explicitly, glibc raises it to the largest block ever freed.
-/// Large responses would then be allocated on the heap, and fragment it over time.
+/// This fixes glibc's mmap threshold, which by default grows to the size of the largest block ever
+/// freed. With a growing threshold, large response buffers would end up on the heap and fragment
+/// it.
 pub fn return_large_blocks() {
     #[cfg(target_env = "gnu")]
     set(libc::M_MMAP_THRESHOLD, 128 * 1024);

@@ -1,4 +1,6 @@
-//! Applier: keeps pages of this process in memory (mlock(2)). It is here because the daemon has no unsafe code.
+//! Applier: locks pages of this process in RAM with mlock(2).
+//!
+//! The call needs `unsafe`, so it lives in this crate: the daemon's crate has no unsafe code.
 
 use std::io;
 use std::ops::Range;

@@ -90,8 +90,9 @@ pub(crate) fn add_message(index: u32, vip: Vip, lifetime: Lifetime) -> AddressMe
 pub(crate) fn refresh_message(index: u32, vip: Vip, lifetime: Lifetime) -> AddressMessage {
     let mut message = add_message(index, vip, lifetime);
     let mut joins = AddressFlags::Mcautojoin;
-    // Keep the kernel from changing the route to an IPv6 VIP's subnet. It would otherwise give that
-    // route the VIP's short lifetime, although other addresses need the route.
+    // When the kernel refreshes an IPv6 address, it copies the address's lifetime to the route to
+    // its subnet. A VIP's lifetime is short, and other addresses need that route too.
+    // `Noprefixroute` makes the kernel leave the route alone.
     if vip.address().is_ipv6() && vip.prefix() < Vip::host(vip.address()).prefix() {
         joins |= AddressFlags::Noprefixroute;
     }
@@ -149,11 +150,12 @@ pub(crate) fn table_change(message: &RouteNetlinkMessage) -> Option<TableChange>
     }
 }
 
-/// Returns the address in `message` and the time since its last refresh, if its total lifetime is
-/// at most [`Lifetime::MAX`]. `now` is in hundredths of a second since boot.
+/// Returns the IP address in `message` and the time since it was last refreshed, if the address was
+/// given a lifetime of at most [`Lifetime::MAX`], as our VIPs are. `now` is in hundredths of a
+/// second since boot.
 ///
-/// The remaining lifetime alone is not enough, since a DHCP address also has little left before it
-/// expires.
+/// The original lifetime is computed as the remaining lifetime plus the age. Testing only the
+/// remaining lifetime would mistake a DHCP address that is about to expire for a VIP.
 pub(crate) fn lease_age(message: &RouteNetlinkMessage, now: u32) -> Option<(AddressKey, Duration)> {
     let RouteNetlinkMessage::NewAddress(message) = message else {
         return None;
@@ -165,8 +167,9 @@ pub(crate) fn lease_age(message: &RouteNetlinkMessage, now: u32) -> Option<(Addr
         .wrapping_sub(times.tstamp)
         .saturating_sub(1);
     let whole = times.ifa_valid.saturating_add(age / 100);
-    // Accept a total lifetime up to one second over the maximum that we set, because the kernel
-    // removes addresses late, and time has passed since the dump.
+    // `whole` estimates the lifetime that the address was given. Allow one second more than the
+    // longest lifetime that we ever set. The estimate can be too high, because the kernel removes
+    // expired addresses late, and `now` is later than the kernel's message.
     let is_lease = whole <= Lifetime::MAX.as_secs()? + 1;
     is_lease.then_some((
         address_key(message)?,

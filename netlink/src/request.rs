@@ -15,7 +15,8 @@ use tokio::task::JoinSet;
 
 use crate::error::{Error, Operation};
 
-/// The timeout for a response. It should only expire if a message cannot be decoded.
+/// How long to wait for the kernel's response to a netlink request. The kernel always responds, so
+/// this should expire only if the netlink library drops a response that it cannot decode.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// How often a dump is tried when changes keep interrupting it.

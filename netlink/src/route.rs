@@ -31,12 +31,12 @@ const LASTS: u32 = 60;
 /// The bit of `RTAX_LOCK` that keeps path MTU discovery from changing `RTAX_MTU`.
 const LOCK_MTU: u32 = 1 << 2;
 
-/// An unused bit of the route metric `RTAX_LOCK` (that for `RTAX_UNSPEC`), which marks a route as
-/// ours if the operator has given it another protocol ID.
+/// A bit that we set in a route's `RTAX_LOCK` bitmask to mark the route as ours, when the operator
+/// has configured a protocol ID other than ours. It is the otherwise unused bit for `RTAX_UNSPEC`.
 ///
-/// For IPv4, the kernel compares this bit before deleting a route (`fib_metrics_match`), so we
-/// cannot delete another program's route. For IPv6, it does not, and tells routes apart by their
-/// metric.
+/// The kernel deletes an IPv4 route only if its bitmask matches the request (`fib_metrics_match`),
+/// so we cannot delete another program's route. For IPv6, the kernel ignores the bitmask, and tells
+/// routes apart by their metric.
 const LOCK_TAG: u32 = 1;
 
 /// Builds the route to the subnet of `vip`, which must carry the subnet's prefix length.

@@ -1,4 +1,4 @@
-//! Applier: the package for Debian and Ubuntu.
+//! Applier: builds the `.deb` package for Debian and Ubuntu.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;

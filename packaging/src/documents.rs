@@ -1,4 +1,5 @@
-//! Applier: the documents as they are installed: the README, and the pages that it links to.
+//! Applier: collects the README and the files in `docs/` for installation by a package, and adjusts
+//! their links.
 
 use std::collections::BTreeMap;
 use std::fs;

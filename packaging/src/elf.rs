@@ -1,4 +1,4 @@
-//! Applier: finds out which libraries a program needs, with binutils.
+//! Applier: runs `objdump` on a binary to find out which shared libraries it needs.
 
 use std::path::Path;
 use std::process::Command;

@@ -1,4 +1,5 @@
-//! Driver: reads the files of the source, and writes those of a package.
+//! Driver: file system helpers that read from the source tree, and write into the directory from
+//! which a package is built.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;

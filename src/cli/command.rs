@@ -25,7 +25,7 @@ pub enum Command {
     Follow,
 }
 
-/// Why a unit is to get a new process (`doctor --before`).
+/// The reason for an upcoming restart of a systemd service, as passed to `doctor --before`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Restart {
     Renewal,

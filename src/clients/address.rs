@@ -20,8 +20,8 @@ const RESET_RETRY_DELAY: Duration = Duration::from_millis(600);
 /// client that has already closed the connection just replies that it does not exist.
 const RESET_COUNT: u32 = 7;
 
-/// The delay before the first reset from an IPv6 VIP. The kernel makes the VIP usable as a source
-/// address only shortly after it has acknowledged adding it.
+/// How long to wait after adding an IPv6 VIP before using it to reset clients' TCP connections. The
+/// kernel acknowledges a new address slightly before it allows sending from that address.
 const SETTLING: Duration = Duration::from_millis(3);
 
 /// After removing the VIP, this host sends the other hosts a final list of its client connections.
@@ -29,9 +29,10 @@ const SETTLING: Duration = Duration::from_millis(3);
 /// of the lock.
 const LAST_LIST: Duration = Duration::from_millis(5);
 
-/// The delay between removing the VIP and closing its remaining local sockets. It gives the next
-/// leader time to announce the VIP. Over IPv6, the client notices the close and reconnects at once,
-/// and would otherwise try this host again.
+/// How long this host waits after removing the VIP before it closes its sockets on that VIP.
+///
+/// An IPv6 client notices the close and reconnects at once. The delay lets the next leader announce
+/// the VIP first, so that the client does not try this host again.
 const END: Duration = Duration::from_millis(200);
 
 /// The maximum number of previous leaders whose connection lists are kept. The least recently
@@ -62,8 +63,8 @@ pub(super) enum Stage {
     Away,
     /// The VIP is on this host and has been announced.
     Here,
-    /// The VIP was removed from this host at `at`. `listed` is set once the connections that were
-    /// open at that point have been listed for the next leader.
+    /// The VIP was removed from this host at the time `at`. `listed` is true once this host has
+    /// compiled its final list of client connections, for the next leader to reset.
     Left { at: Timestamp, listed: bool },
 }
 
@@ -238,11 +239,12 @@ impl Address {
 }
 
 impl ReceivedLists {
-    /// Stores one datagram of a leader's list of client connections.
+    /// Stores one datagram of the list of client connections that a leader sends periodically.
     ///
-    /// A first list does not show that its sender is the latest leader, so other leaders' lists are
-    /// kept. When the same sender starts another list, the older lists are dropped, because by then
-    /// it has reset the clients on them.
+    /// The first list from a new sender is stored alongside those of other hosts, because it does
+    /// not prove that the sender is the latest leader. Once that sender starts another list, it has
+    /// had time to reset its predecessors' clients. Lists that other hosts sent before its previous
+    /// list are then dropped.
     fn take(&mut self, now: Timestamp, part: Part) {
         let is_of_sender =
             |list: &List| list.head().is_some_and(|head| head.from == part.head.from);

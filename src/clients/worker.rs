@@ -34,8 +34,8 @@ const LIST_COST_FACTOR: u32 = 60;
 const TIMES: u32 = 3;
 const REPEATED: Duration = Duration::from_secs(5);
 
-/// The number of reset packets sent in one burst, followed by `PAUSE`. Bursts are limited because
-/// reconnecting clients put load on the server.
+/// How many client connections are reset in a row before the worker sleeps for `PAUSE`. The limit
+/// spreads out the load that the reconnecting clients put on the server.
 const RESETS: usize = 128;
 const PAUSE: Duration = Duration::from_millis(1);
 
@@ -50,17 +50,17 @@ const LOCATE_TRIES: u32 = 50;
 /// The interval at which to check whether another host leads, after this host has given up a VIP.
 const SCAN_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Limits the CPU time spent on scanning all VIPs for due work. After a scan that took 1 ms, a
-/// command cannot trigger the next one for 39 ms. Otherwise the thread would rescan for each of
-/// thousands of groups that start or move at once.
+/// The ratio of idle time to CPU time for the worker's scans of all VIPs. After a scan that took 1
+/// ms, incoming commands cannot trigger another for 39 ms. Without this limit, thousands of groups
+/// that start or move at once would each cause a scan.
 const SCAN_COST_FACTOR: u32 = 39;
 
 /// The maximum number of connection-list datagrams stored for all VIPs together, which is about 24
 /// MB.
 const MEMORY: usize = 20_000;
 
-/// The longest time for which the worker sleeps when nothing is due. A reset that could not be sent
-/// is useless after that long.
+/// The longest time for which the worker thread sleeps when it has no work scheduled. Waking this
+/// late loses nothing: a connection reset that is still unsent after an hour is useless anyway.
 const IDLE: Duration = Duration::from_secs(3600);
 
 const SOCKETS: &str = "allow this process to list the kernel's sockets";
@@ -76,8 +76,9 @@ pub(super) struct Worker {
     /// The sockets for IPv4 and IPv6, open only while clients are being reset.
     resets: [Option<Resets>; 2],
     list_at: Timestamp,
-    /// The number of connection-list datagrams stored for all VIPs. It is recounted on every scan,
-    /// and may be too high in between.
+    /// How many datagrams with other hosts' lists of client connections are held in memory, summed
+    /// over all VIPs. Each scan of the VIPs recounts them; between scans, the number may be too
+    /// high.
     remembered: usize,
     /// The advice logged for the current problem, kept so that the warning is not repeated; `None`
     /// if there is no problem.
@@ -191,8 +192,10 @@ impl Worker {
         }
     }
 
-    /// Does all work that is due. Returns two times for the next call: the earliest at which an
-    /// incoming command may trigger it, and the time at which it is due without a command.
+    /// Does all work that is due, and returns when to call this again, as `(earliest, latest)`.
+    ///
+    /// Call it at `latest` if no command arrives. If one does, call it sooner, but not before
+    /// `earliest`.
     fn work(&mut self) -> (Timestamp, Timestamp) {
         if self.reset() {
             return (Timestamp::ZERO, clock::now() + PAUSE);
@@ -208,8 +211,9 @@ impl Worker {
         (now + of_addresses * SCAN_COST_FACTOR, next.max(now + PAUSE))
     }
 
-    /// Scans all VIPs, and sends the connection lists and closes the sockets that are due. Returns
-    /// the CPU time spent on connections.
+    /// Checks every VIP for two kinds of due work: sending its list of client connections to the
+    /// other hosts, and closing its sockets after its removal. Returns the CPU time that this work
+    /// took.
     fn scan(&mut self) -> Duration {
         // Forget the VIPs of groups that have stopped, once their cleanup is done.
         self.addresses.retain(|_, listed_address| {
@@ -248,8 +252,11 @@ impl Worker {
         clock::thread_cpu_time().saturating_sub(begun)
     }
 
-    /// Completes the pending work before the process exits. Final lists are sent at once, but
-    /// sockets are closed only after the usual delay, so that no client reconnects to this host.
+    /// Cleans up after removed VIPs before the process exits.
+    ///
+    /// Sends each VIP's last list of client connections to the other hosts at once. Then waits
+    /// until the next leader has had time to announce the VIP, and closes the VIP's sockets.
+    /// Closing them earlier would make clients reconnect to this host.
     fn finish(&mut self) {
         let last = self.due(
             |listed_address| {
@@ -526,11 +533,11 @@ impl ListedAddress {
         sent
     }
 
-    /// Sends a sorted connection list to the other hosts. An unchanged list is skipped if it has
-    /// been sent often and recently enough.
+    /// Sends a sorted list of client connections to the other hosts. Once the same list has been
+    /// sent `TIMES` times, it is sent again only every `REPEATED`.
     ///
-    /// Sending pauses after each burst of datagrams. `sent` is the number sent since the last
-    /// pause, and the updated number is returned.
+    /// The thread pauses after each burst of datagrams. `sent` counts the datagrams since the last
+    /// pause, and the new count is returned.
     fn send_list(
         &mut self,
         now: Timestamp,

@@ -151,8 +151,9 @@ fn describe(cli: &Cli, config: &Config) -> anyhow::Result<String> {
 
 /// Returns a warning if another installed config file uses the same heartbeat port as `config`.
 ///
-/// A file outside `/etc` may be meant for another host, so it is not compared. Nor is a daemon that
-/// gets its port from a flag, because the other daemons probably do too.
+/// The check is skipped in two cases. A config file outside `/etc` may be meant for another host.
+/// And if the port is set by a flag, the other daemons probably use flags too, so their files would
+/// not show their ports.
 fn port_clash(cli: &Cli, config: &Config) -> Option<String> {
     let file = std::path::absolute(&config.groups.first()?.file).ok()?;
     if !file.starts_with("/etc") || cli.flags.get(config::options::PEER_LISTEN.name).is_some() {

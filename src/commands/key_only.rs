@@ -16,8 +16,8 @@ const FILE: &str = TRIGGER_KEY.flag;
 pub(super) struct TriggerKeyFlag(Option<String>);
 
 impl TriggerKeyFlag {
-    /// Removes `--trigger-key` from the flags, and replaces it with the path of an in-memory config
-    /// file that contains the key.
+    /// Takes `--trigger-key` out of `cli`. If the flag was given, sets the config file path in
+    /// `cli` to `FILE`, an in-memory file that contains the key.
     pub(super) fn take(cli: &mut Cli) -> Self {
         let key = cli.flags.get(TRIGGER_KEY.name).map(str::to_owned);
         cli.flags.set(TRIGGER_KEY.name, None);

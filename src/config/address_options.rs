@@ -18,8 +18,8 @@ pub struct AddressOptions {
     pub is_source: bool,
     /// How long a lost carrier is tolerated; at most 60 s.
     pub carrier_delay: Duration,
-    /// How long to probe the network for any machine that has the VIP before adding it; at most 2
-    /// s. `None` if `probe-before-takeover` is `auto` or `0s`.
+    /// How long this host checks that no other machine answers for the VIP before it adds the VIP.
+    /// The limit is two seconds. `None` if `probe-before-takeover` is `auto` or `0s`.
     pub probe: Option<Duration>,
     /// Whether this host probes the VIP before taking the lock, to check that no other host of the
     /// group still has it (`probe-before-takeover: auto`).

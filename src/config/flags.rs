@@ -23,8 +23,8 @@ pub struct Flags {
     pub follow: bool,
     /// Whether `--verbose` was given, which sets the default log level to debug in Patroni mode.
     pub verbose: bool,
-    /// All values of every other flag, in order, by the flag's name without dashes. Some are
-    /// secrets, so `Debug` shows none of them.
+    /// The flags that have no field of their own. Maps a flag's name, without dashes, to its values
+    /// in command-line order. All values are hidden from `Debug`, because some are secrets.
     values: BTreeMap<&'static str, Vec<SecretString>>,
 }
 

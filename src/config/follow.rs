@@ -44,8 +44,9 @@ pub(crate) struct Follow {
     pub(crate) is_for_replicas: bool,
     /// The base URL of the local Patroni's REST API, if known.
     pub(crate) patroni_url: Option<Url>,
-    /// Whether `patroni_url` was inferred from `dcs-endpoints`. Such a URL may have been copied
-    /// from another host's config, and so may not point to the local Patroni.
+    /// Whether `patroni_url` was inferred from `dcs-endpoints` rather than set explicitly. An
+    /// inferred URL may point to another host's Patroni, if the config file was copied from that
+    /// host.
     pub(crate) is_endpoint: bool,
     pub(crate) patroni_tls: Tls,
     pub(crate) reread_tls: Option<Reread<Tls>>,

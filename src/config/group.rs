@@ -27,7 +27,7 @@ const MAX_VALUE: usize = 256;
 /// The default of vip-manager's `interval`.
 const INTERVAL: Duration = Duration::from_secs(1);
 
-/// The warning for an option that only a daemon which manages the VIP uses.
+/// The warning that an option has no effect because `manage-vip` is off.
 const UNMANAGED: WarningKind = WarningKind::NoEffect {
     without: MANAGE_VIP.name,
 };

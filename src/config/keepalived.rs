@@ -6,7 +6,8 @@ pub(crate) fn instead_of(word: &str) -> Option<&'static str> {
     advice(word).map(|advice| advice.instead)
 }
 
-/// Advice on a keepalived directive, worded for two situations.
+/// What to tell an operator about a keepalived directive. There is one text for errors in a config
+/// file, and one for the output of `import`.
 pub(crate) struct Advice {
     /// The advice for an operator who wrote the directive in a vip-elector config file.
     instead: &'static str,

@@ -94,8 +94,10 @@ impl<'a> Reader<'a> {
         self.findings.accept(setting, file, bytes.and_then(parse))
     }
 
-    /// Reads the config file at `path`, and saves a copy in `texts`. A read error is reported
-    /// against `setting`, whose value `named` refers to the file.
+    /// Reads the config file at `path`, and saves a copy in `texts`.
+    ///
+    /// `setting` and `named` are the name and value of the option that led to this file. They are
+    /// used in the error message if the file cannot be read.
     pub(super) fn read_config(
         &mut self,
         setting: &str,

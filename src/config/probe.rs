@@ -201,9 +201,10 @@ fn without_weights<'a>(
         {
             let mut written = weight.with_value(format!("weight {}", number.value));
             words = match rest {
-                // In keepalived, `weight N reverse` inverts the check. Dropping those words would
-                // make the check pass when it was meant to fail. So warn, and keep them as if they
-                // were unit or interface names, which makes the check always fail.
+                // In keepalived, `weight N reverse` inverts a check, which we do not support. If we
+                // ignored these words, the check would pass exactly when it should fail. So warn,
+                // and leave them in the list of names to check. No unit or interface has such a
+                // name, so the check always fails.
                 [next, ..] if next.value == "reverse" => {
                     written.value.push_str(" reverse");
                     findings.warning(option, &written, WarningKind::ReverseWeight);

@@ -71,8 +71,9 @@ pub(super) fn check(
     check_counts(store, groups.len(), ipv6, findings).filter(|_| manage_vip)
 }
 
-/// Returns the longer default timeouts for this many groups and IPv6 VIPs, if any apply. Warns if
-/// the numbers are so high that failover becomes much slower.
+/// Returns longer default timeouts if the process has too many `groups` or IPv6 VIPs (`addresses`)
+/// for the normal ones, and `None` otherwise. Adds a warning if the counts are so high that
+/// failover becomes much slower.
 fn check_counts(
     store: StoreKind,
     groups: usize,

@@ -1,5 +1,7 @@
-//! Pure: reads an option as its row in `options.rs` describes it: parses it or takes its default,
-//! and records it for `check-config` and for the comparison at a reload.
+//! Pure: determines the value of each option declared in the table in `options.rs`.
+//!
+//! The value is parsed from the configuration, or is the option's default. It is also recorded, so
+//! that `check-config` can print it and a reload can detect a change.
 
 use std::fmt;
 use std::time::Duration;
@@ -40,11 +42,11 @@ impl Reader<'_> {
     }
 
     /// Records a process-wide option's value, so that `check-config` can print it and a reload can
-    /// detect a change.
+    /// detect a change. Per-group options are skipped, because their values are later read from the
+    /// `Group`.
     ///
-    /// If `unmet` names a missing setting that the option depends on, this only warns that the
-    /// option has no effect. Per-group options are not recorded, because their values are later
-    /// read from the finished group.
+    /// Some options only work together with another setting. If that setting is missing, pass its
+    /// name as `unmet`. This function then records nothing, and warns if the option is set.
     pub(super) fn record<T>(
         &mut self,
         unmet: Unmet,

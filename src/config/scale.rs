@@ -19,9 +19,11 @@ use super::{Config, Group};
 /// another host. With more groups, that would be too expensive.
 pub(crate) const MAX_PROMPT_GROUPS: usize = 100;
 
-/// The maximum number of groups for which vouching stays enabled, by which peers let a leader keep
-/// its VIP during a store outage. Each leader lists those peers in the store, and with more groups
-/// these writes would cost more than the elections.
+/// The maximum number of groups in a process that supports vouching. Vouching lets a leader keep
+/// its VIP during a store outage, as long as its peers promise not to take over.
+///
+/// It requires each leader to write a list of those peers to the store. With more groups, writing
+/// the lists would cost more than the elections themselves.
 pub(crate) const MAX_VOUCHING_GROUPS: usize = 2000;
 
 /// The maximum number of groups in a process. Every host lists the keys of all groups, and with
@@ -47,7 +49,8 @@ const STEPS: [(usize, usize, LongTimes); 3] = [
 ];
 
 impl Config {
-    /// Returns the pacing of a process that runs the groups of this configuration.
+    /// Returns the settings that limit the rate of store requests and heartbeats, chosen for the
+    /// number of groups in this configuration.
     pub(crate) fn pacing(&self) -> Pacing {
         self.pacing_of(self.groups.len())
     }
@@ -96,7 +99,8 @@ impl LongTimes {
         Self::of_counts(groups.len(), ipv6.count())
     }
 
-    /// Returns the timeouts of every scaling step.
+    /// Returns every set of longer default timeouts that a process may use, depending on how many
+    /// groups and IPv6 VIPs it has.
     pub(crate) fn all() -> impl Iterator<Item = Self> {
         STEPS.into_iter().map(|(.., times)| times)
     }

@@ -36,19 +36,20 @@ pub(super) const MAX_TTL: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// The time that vip-manager needs, in addition to its polling interval, to remove a VIP.
 const LOCK_DELAY_BEYOND_INTERVAL: Duration = Duration::from_secs(1);
-/// The default lock-delay with `manage-vip` when no fast takeover is possible. It is long enough
-/// for the kernel to expire a dead daemon's VIP before another host takes over.
+/// The default lock-delay if this daemon manages the VIP itself, and standbys must wait for a dead
+/// leader's session to expire. It is long enough for the dead leader's kernel to expire the VIP
+/// before another host takes over.
 const LOCK_DELAY_MANAGED: Duration = LOCK_DELAY.syntax.default;
 /// The minimum lock-delay at which the leader can renew its lease in time through the store alone,
 /// without help from peers.
 pub(crate) const MIN_LOCK_DELAY_WITHOUT_VOTERS: Duration = Duration::from_secs(1);
 
 impl Session {
-    /// Returns the lock-delay for a failover that cannot use the fast takeover: the configured
-    /// value, but at least 3 s.
+    /// Returns the configured lock-delay, raised to at least 3 s.
     ///
-    /// It always applies on a host without the nftables fence. On other hosts, it applies while the
-    /// leader has not listed in the store any peers that may take over its lock early.
+    /// This longer delay is used whenever standbys cannot take over on missed heartbeats alone.
+    /// That is the case if this host cannot block its VIP with nftables (the fence). It is also the
+    /// case until the leader has written to the store which peers may take over in that way.
     pub(crate) fn long_lock_delay(&self) -> Duration {
         self.lock_delay.max(LOCK_DELAY_MANAGED)
     }
@@ -72,8 +73,9 @@ impl Config {
             && !self.address_options.is_witness
     }
 
-    /// Returns whether `session` has an explicit lock-delay that is too short for a host without
-    /// the nftables fence, which would raise it to 3 s.
+    /// Returns whether this host would override the operator's lock-delay for `session` if nftables
+    /// were unavailable. Without nftables to block a dead daemon's VIP, the daemon uses a
+    /// lock-delay of at least 3 s.
     pub(crate) fn raises_lock_delay_without_fence(&self, session: &Session) -> bool {
         self.relies_on_kernel_lease()
             && session.chose_lock_delay

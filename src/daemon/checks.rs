@@ -1,5 +1,5 @@
-//! Applier: periodically checks the store, Patroni and this host for the verdict (whether a
-//! failover would work), and publishes this host's report in the store.
+//! Applier: periodically checks the store, Patroni and this host for problems that would prevent a
+//! failover, and publishes this host's findings in the store.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr};
@@ -147,21 +147,23 @@ struct ServerMemory {
 }
 
 impl ServerMemory {
-    /// Returns the minimum pause before the next check of the store's servers. The last check
-    /// lasted for `took`.
+    /// Returns the minimum pause before the next health check of the store's servers. `took` is the
+    /// duration of the last check.
     ///
     /// Each check makes every server write to disk, so a slow store is checked less often. A store
-    /// without a quorum commits nothing either, but must not count as slow. It is recognised by a
-    /// shorter check: it lists its servers at once, so the check takes only half of its timeout.
+    /// without a quorum also fails to commit the write, but must not count as slow. `took` tells
+    /// the two apart: a store without a quorum still lists its servers at once, so its check ends
+    /// after half of the timeout.
     fn min_pause(&mut self, health: Option<&StoreHealth>, took: Duration) -> Duration {
         if let Some(StoreHealth { servers, slow, .. }) = health {
             let is_fast =
                 |server: &Server| server.is_up != Some(false) && !slow.contains(&server.name);
             let works = !slow.is_empty() || took > TIMEOUT * 2 / 3;
             let is_slow = works && !servers.voters.iter().any(is_fast);
-            // Back off only after two slow checks in a row, since one may be due to a pause of this
-            // machine. In Patroni mode, one report of a slow disk is enough. Election mode cannot
-            // afford that, because its verdict needs fresh disk results to become `ready`.
+            // Back off only after two slow checks in a row, since a single one may be due to a
+            // pause of this machine. Patroni mode also backs off at the first report of a slow
+            // disk. Election mode does not, because it needs a fresh disk result before it can
+            // report that a failover would work.
             let is_confirmed = self.was_slow || self.follows && !slow.is_empty();
             (self.was_slow, self.spares) = (is_slow, is_slow && is_confirmed);
         }
@@ -271,8 +273,9 @@ fn unlisted(reach: &Reach, health: &StoreHealth) -> Vec<String> {
     unlisted.map(|server| server.name.clone()).collect()
 }
 
-/// Returns a problem for the verdict if this host reaches a store of three or more servers through
-/// only one other machine, and would lose access if that machine failed.
+/// Returns a warning if this host's only working store endpoint is on another machine, although the
+/// store has three or more servers. The store would survive the loss of that machine, but this host
+/// could no longer reach it.
 fn only_endpoint(reach: &Reach, health: &StoreHealth) -> Option<Reason> {
     let (servers, endpoints) = (&health.servers, reach.endpoints.iter().enumerate());
     let working =

@@ -39,8 +39,10 @@ pub(super) async fn run(registry: StatusRegistry, store: impl Admin) {
 }
 
 /// Returns the running hosts that are not yet registered in the store, each with the groups to
-/// register it in. Covers only groups that this host leads, because only a leader can be sure that
-/// the trigger key is not another program's.
+/// register it in.
+///
+/// Only groups that this host leads are included. A misconfigured group might name a key that
+/// another program uses, and holding the lock is the only proof that the key is ours.
 fn new_hosts(registry: &StatusRegistry) -> BTreeMap<String, Vec<String>> {
     let mut hosts: BTreeMap<_, Vec<_>> = BTreeMap::new();
     for group in &registry.groups().borrow().present {

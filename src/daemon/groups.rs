@@ -178,8 +178,9 @@ impl Groups {
         let (store, lock_reads) = (self.common.store.clone(), Arc::clone(&self.lock_reads));
         self.common.store.spawn(async move {
             let _permit = lock_reads.acquire().await;
-            // Skip the read if no group needs the result any more. A group that has started drops
-            // its reference to the result, and reads its lock itself.
+            // This task reads the locks in advance for groups that are waiting to start. Skip the
+            // request if all of them have started meanwhile. A started group drops its `Arc` of
+            // `confirmation`, and reads its lock itself.
             if locks
                 .iter()
                 .any(|lock| Arc::strong_count(&lock.confirmation) > 1)

@@ -16,7 +16,8 @@ const READ_PAUSE_PER_RECORD: Duration = Duration::from_millis(10);
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Reads the hosts' reasons whenever the status page requests them, until the future is dropped.
+/// Reads from the store why each host cannot become leader, whenever the status page asks for that.
+/// Runs until the future is dropped.
 pub(super) async fn run(host_reasons: HostReasons, store: impl Admin) {
     loop {
         host_reasons.wanted().await;

@@ -41,9 +41,12 @@ use crate::runtime::{RuntimeDirectory, lock};
 /// The pause after each connection to the socket through which other processes identify this one.
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// The maximum number of host-wide locks that a process takes. It allows two per group for the
-/// recommended maximum of groups, and one for the configuration directory. Any further locks are
-/// skipped, because the kernel keeps them in a linear list.
+/// The maximum number of file locks that a process takes to detect conflicting daemons on this
+/// host. The kernel keeps such locks in a linear list, so the process takes no more beyond this
+/// number.
+///
+/// It allows two locks per group at the recommended maximum of groups, and one for the
+/// configuration directory.
 const MAX_LOCKS: usize = 2 * MANY_GROUPS + 1;
 
 /// This process's locks against other vip-elector processes on the host, and the Unix socket

@@ -1,9 +1,12 @@
-//! Applier: cleans up after a killed process, by removing VIPs that are no longer configured from
-//! the nftables rules that drop their packets (the fence).
+//! Applier: unblocks former VIPs that a killed daemon has left blocked in nftables.
 //!
-//! That is safe only if the VIP is on no interface and nothing can still add it. Another process
-//! that could add it holds the VIP's host-wide lock, and a group of this process holds its
-//! reservation. So this task takes both before it checks the kernel and unmutes the VIP.
+//! Our nftables rules (the fence) keep dropping a VIP's packets after its daemon has died. If the
+//! VIP is no longer configured, this task deletes it from the fence.
+//!
+//! That is safe only if the VIP is on no interface, and nothing can still add it. Before adding a
+//! VIP, another daemon takes a host-wide lock on it, and a group in this process reserves it. So
+//! this task holds both the lock and the reservation while it checks the interfaces and unblocks
+//! the VIP.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -33,7 +36,8 @@ pub(super) fn start(
     }
 }
 
-/// Unmutes the leftover VIPs in the fence. Returns once each of them is unmuted or in use again.
+/// Unblocks the IP addresses that an earlier daemon left blocked in our nftables rules. Returns
+/// once each of them is unblocked, or is in use as a VIP again.
 async fn unmute(
     kernel: Arc<SharedKernel>,
     locks: Arc<HostLocks>,

@@ -82,8 +82,9 @@ impl NetworkChecks {
                 self.answers.as_ref()?.first_answer().await;
                 Some(())
             };
-            // Check early after a role change and after the first reply from the leader's VIP,
-            // because every host's verdict waits for these results.
+            // Run the checks periodically, and also when a host's role changes or the leader's VIP
+            // answers our probes for the first time. Every host needs these results before it can
+            // report whether a failover would work.
             tokio::select! {
                 () = tick(LOCAL_CHECK_INTERVAL) => {}
                 // After a role change, pause briefly so that writing our report does not slow down

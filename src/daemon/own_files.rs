@@ -1,5 +1,5 @@
-//! Applier: publishes the active settings for the verdict, and reports configuration files that
-//! were edited or broken since they were loaded.
+//! Applier: warns about config files that were edited or broken after the daemon loaded them. It
+//! also publishes the active settings, which are used to assess whether a failover would work.
 
 use std::error::Error;
 use std::fs;
@@ -98,10 +98,10 @@ impl OwnFiles {
                 (risk, drift::unread_files(&config), is_edited)
             }
             Err(error) => {
-                // Rereading can fail merely because the process has dropped its privileges, so
-                // report only errors that are certainly real. That is so if an earlier reread
-                // succeeded, or if one file duplicates another. A service for such a duplicate may
-                // be enabled right after startup, before any reread.
+                // The files may be fine, and only unreadable because this process has dropped its
+                // privileges. So report the error only if an earlier reread succeeded, which rules
+                // that out. Always report two files with the same trigger key or VIP: a second
+                // daemon with a copied file may be enabled before our first reread.
                 let is_definite =
                     |problems: &&Problems| self.has_read || problems.repeated_file().is_some();
                 let problems = error.downcast_ref::<Problems>().filter(is_definite);

@@ -66,8 +66,8 @@ struct OwnContact {
     vips: Mutex<Arc<BTreeSet<IpAddr>>>,
     store_addresses: Vec<IpAddr>,
     store: StoreConnection,
-    /// Whether this host is a witness: it only helps to extend the leader's lease. It never leads,
-    /// so it need not be on the VIP's network.
+    /// Whether this host is a witness, which answers the leader's heartbeats but never leads. A
+    /// witness need not be on the VIP's network.
     is_witness: bool,
     /// The contact details that each running group publishes.
     published: Mutex<Vec<Weak<Published>>>,
@@ -350,8 +350,9 @@ impl OwnContact {
     }
 }
 
-/// Connects the peer socket to the kernel, so that it can check interfaces for carrier and pass on
-/// received lists of client connections.
+/// Adds two callbacks to the peer socket. One checks whether the interface towards a peer has a
+/// carrier. The other hands received lists of client connections to the thread that resets those
+/// connections.
 fn with_kernel(socket: PeerSocket, kernel: &SharedKernel) -> PeerSocket {
     let netlink = Arc::clone(&kernel.netlink);
     let socket = socket.with_carriers(move |address| {
@@ -501,10 +502,10 @@ impl Peers for GroupPeers {
             };
             match found {
                 Some(peer::Neighbours::Others(_) | peer::Neighbours::LeaderHost) => found,
-                // No neighbour has replied. If the store is on another machine and is reached
-                // through this interface, count it as a neighbour that has. That is safe: this host
-                // ends a silent leader's session only after the store has answered a read since the
-                // heartbeats stopped.
+                // No machine has answered our probes, so this host may be cut off. A store on
+                // another machine proves otherwise, if we reach it through the same interface. Its
+                // last response may be old, but that is safe: before this host ends the leader's
+                // session, it needs a store response from after the heartbeats stopped.
                 Some(peer::Neighbours::NoReplies | peer::Neighbours::Alone) | None => {
                     let store = own.store.answered_from();
                     store

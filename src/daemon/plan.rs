@@ -62,18 +62,18 @@ pub(super) struct GroupPlan {
     pub(super) lease_params: LeaseParams,
     /// Whether the group's VIPs should be protected by the nftables fence, if the host has one.
     pub(super) wants_fence: bool,
-    /// The setting, if any, that rules out fast takeover by preventing the short lease that it
-    /// needs.
+    /// The setting, if any, that keeps this group from using a short leader lease. Without a short
+    /// lease, standbys cannot take over as soon as the leader's heartbeats stop.
     pub(super) obstacle: Option<ShortLeaseObstacle>,
     /// The options of the election's state machine. This host's contact address and health are
     /// filled in when the group starts.
     pub(super) options: Options,
-    /// The Consul health check that this daemon polls for the group, although the check is also
-    /// bound to the group's session.
+    /// The Consul health check that this daemon polls for the group. `None` if the check is
+    /// monitored as part of the whole host's health instead.
     ///
-    /// The binding alone is not enough. A session survives a check's `warning` state, and a leader
-    /// whose peers extend its lease survives the end of its session. `None` if the check is watched
-    /// instead, as part of the whole host's health.
+    /// Consul already ends the group's session when this check turns critical, but polling covers
+    /// two more cases. The state `warning` does not end a session. And a leader can keep the VIP
+    /// without a session, while its peers extend its lease.
     pub(super) polled_check: Option<GroupCheck>,
     /// The ID of the Consul check that is bound to the session, if any.
     bound_check: Option<String>,
@@ -90,16 +90,17 @@ impl GroupPlan {
         Self::decide(host, pacing, Arc::clone(configured), group)
     }
 
-    /// Returns the group's settings once for each default TTL and lock-delay that a previous
-    /// process may have used. Those defaults depend on the number of groups.
+    /// Returns the variants of this group's settings that a previous daemon process may have used.
+    /// They differ in the default TTL and lock-delay, which depend on how many groups that process
+    /// ran.
     pub(super) fn possible_times(&self) -> Vec<Arc<Group>> {
         let longer = LongTimes::all().map(|times| times.apply(&self.configured));
         let usual = Arc::clone(&self.configured);
         [usual].into_iter().chain(longer).collect()
     }
 
-    /// Recomputes the plan with `group`, which must be one of the
-    /// [`possible_times`](Self::possible_times).
+    /// Recomputes the plan with a different TTL and lock-delay. `group` must be one of the settings
+    /// variants returned by [`possible_times`](Self::possible_times).
     pub(super) fn with_times(self, host: Host<'_>, group: Arc<Group>) -> Self {
         Self::decide(host, self.pacing, self.configured, group)
     }

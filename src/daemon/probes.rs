@@ -202,8 +202,9 @@ impl Probes for GroupProbes {
         let Some(answers) = &self.answers else { return };
         let mut report = LeaderReport::default();
         if snapshot.status.holder.is_none() {
-            // No lock holder is known. If we are still probing a particular leader, this standby is
-            // merely rereading the lock, so keep what we know about that leader.
+            // The lock holder is unknown, but that also happens briefly while a standby rereads the
+            // lock. In that case the probes still target the previous holder's session, so keep our
+            // data about that holder.
             if lock(answers).leader().map(SessionId::as_str) != Some(UNKNOWN_LEADER) {
                 return;
             }

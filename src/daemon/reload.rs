@@ -182,9 +182,9 @@ impl<A: Send + 'static> Reloading<A> {
         self.active_config = config;
         self.refused.send_replace(None);
         info!("the configuration was reloaded");
-        // If the new health check fails here, wait for the handover before reporting success. The
-        // operator may reload the standby next, and it must know by then that it is the last
-        // healthy host, so that it refuses the same check.
+        // If this host fails the new health check, wait until it has handed the VIP over before
+        // reporting success. The operator may load the same faulty check on the other host next.
+        // That host refuses the reload only if it already knows that it is the last healthy one.
         tokio::time::sleep(handover).await;
         Ok(failing)
     }

@@ -55,9 +55,9 @@ pub(super) async fn check(
         vips.retain(|vip| owner(vip).is_none_or(|before| before.name() == group.name()));
         dropped_vips(&snapshot.borrow(), group, new.has_machine_file)?;
         let occupant = *prober.occupants(&vips, true).await.first()?;
-        // Another machine has replied for a new VIP. Check again that the group would lose its
-        // VIPs: the reply may be from one of our own hosts, which has meanwhile become leader with
-        // the new VIP.
+        // Another machine has answered for a new VIP. It may be one of our own hosts, which became
+        // leader with the new VIP while we were probing. So call `dropped_vips` again with the
+        // latest status before refusing the reload.
         let dropped = dropped_vips(&snapshot.borrow(), group, new.has_machine_file)?;
         Some(format!(
             "{} would drop {} for a VIP that is in use: {occupant}; fix the config file, or first \
@@ -71,11 +71,12 @@ pub(super) async fn check(
     refusals.is_empty().then_some(()).ok_or(refusals)
 }
 
-/// Returns the VIPs that the group now serves, if its new configuration `next` keeps none of them.
-/// Otherwise returns `None`, and the reload needs no check.
+/// Returns the VIPs that the group serves now, if the new configuration `next` would drop all of
+/// them. `None` means that the reload need not check whether the new VIPs are free.
 ///
-/// A standby with `machine-file` is exempt, too. In the manual's migration procedure, such a
-/// standby is given the IP of a server that is still running, and waits for it to become free.
+/// Also returns `None` on a standby that has `machine-file` set. During a migration, the manual has
+/// the operator give such a standby the IP of a server that is still running. The standby then
+/// waits for that IP to become free.
 fn dropped_vips(snapshot: &Snapshot, next: &Group, has_machine_file: bool) -> Option<Vec<IpAddr>> {
     let served = snapshot.served_addresses();
     let keeps_one = next.vips.iter().any(|vip| served.contains(&vip.address));

@@ -1,8 +1,9 @@
-//! Applier: prevents a reload from taking a VIP down by activating a health check that fails.
+//! Applier: refuses a reload whose new health check would leave no host able to hold the VIP.
 //!
-//! A failing check is accepted only if another host leads or could take over. But the standby may
-//! be reloaded with the same faulty file at the same moment. So a leader first waits as long as
-//! that check would take to fail there, and accepts it only if a standby remains.
+//! A check that fails on this host is accepted only if another host leads or could take over. But
+//! the operator may be loading the same faulty check on the standby at the same moment. So the
+//! leader first waits long enough for the standby to turn unhealthy too. It accepts the check only
+//! if a healthy standby remains.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -25,10 +26,12 @@ const WITHDRAW_TIMEOUT: Duration = Duration::from_secs(2);
 /// The time limit for a reload. The `reload` command waits only slightly longer for its response.
 const LONGEST_RELOAD: Duration = Duration::from_secs(25);
 
-/// Runs the health checks that a reload would change.
+/// Test-runs the health checks that a reload would change, and decides whether to allow the reload.
+/// A failing check can be allowed, for example if another host can take over the VIP.
 ///
-/// On success, returns a warning for each failing check, and how long this host will take to hand
-/// over. Otherwise returns the reasons for refusing the reload.
+/// `Ok` allows the reload. It contains a warning for each failing check, and the time that this
+/// host will need to hand the VIP over as a result. `Err` contains the reasons for refusing the
+/// reload.
 pub(super) async fn try_checks(
     old: &Config,
     new: &Config,

@@ -24,17 +24,19 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 const STOP_TIMEOUT_PER_GROUP: Duration = Duration::from_millis(5);
 const MAX_STOP_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// The minimum time by which a shutdown that makes progress asks systemd to extend its stop
-/// timeout, at most once per `EXTENSION_INTERVAL`. It equals `TimeoutStopSec=` in our units, and
-/// exceeds `MAX_STOP_TIMEOUT` to leave time for the hooks.
+/// How much more time the daemon requests from systemd while its shutdown is making progress. This
+/// is a minimum, and is requested at most once per `EXTENSION_INTERVAL`.
+///
+/// It equals `TimeoutStopSec=` in our units, and exceeds `MAX_STOP_TIMEOUT` to leave time for the
+/// hooks.
 const EXTENSION: Duration = Duration::from_secs(30);
 const EXTENSION_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Stops the groups in which this host does not lead (`others`) first, and then those in which it
-/// does (`leaders`), which keep their VIPs meanwhile.
+/// Stops all groups in two steps: first those in which this host is not the leader (`others`), then
+/// those that it leads (`leaders`). The leaders keep their VIPs during the first step.
 ///
-/// The order matters if hosts A and B stop together. By the time A hands its locks over, it is no
-/// longer a candidate in B's groups, so the store refuses B's attempt to hand a lock to A.
+/// The order matters if hosts A and B stop together, because B must not hand a lock to A. Since A
+/// first withdraws as a candidate from the groups that B leads, the store rejects such a handover.
 pub(super) async fn in_order<G>(
     leaders: &[watch::Sender<Option<G>>],
     others: &[watch::Sender<Option<G>>],

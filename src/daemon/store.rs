@@ -39,7 +39,8 @@ pub(super) fn connect(
     })
 }
 
-/// Returns a client for a command, which takes part in no election.
+/// Returns a store client for CLI commands such as `status`. Unlike the daemon's connection, this
+/// client does not take part in elections.
 pub(crate) fn client(config: &Config) -> Result<AdminClient, AccessError> {
     client_on(config, None)
 }

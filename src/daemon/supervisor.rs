@@ -90,15 +90,15 @@ impl GroupSupervisor {
         }
     }
 
-    /// Creates the group's first runtime, so that groups which start together are all prepared
-    /// before any of them runs.
+    /// Sets up the group without starting it. Groups that start together are all set up before any
+    /// of them runs.
     ///
-    /// A failure is normally left for `run` to retry. Returns `Ok(Some(error))` if the cause is
-    /// that another process already runs the group.
+    /// If another process already runs the group, returns that error as `Ok(Some(error))`. Other
+    /// setup errors give `Ok(None)`, like success, and `run` retries the setup later.
     ///
     /// # Errors
     ///
-    /// Fails if the group fails and the failure policy is to exit the process.
+    /// With `FailurePolicy::EndsTheProcess`, every setup error is returned as `Err` instead.
     pub(super) async fn prepare(&mut self) -> Result<Option<Error>, Error> {
         if let Some(plan) = self.first_plan.take()
             && let Some(reservation) = self.common.reservations.take(&plan.group.addresses())
@@ -114,8 +114,9 @@ impl GroupSupervisor {
         Ok(None)
     }
 
-    /// Returns a handle for reading the group's lock in the store ahead of time. `None` unless the
-    /// group is prepared and no other process on this host can run it.
+    /// Returns a handle for reading the group's lock from the store before the group starts.
+    /// Returns `None` if `prepare` has not succeeded, or if another process on this host might run
+    /// the same group.
     pub(super) fn lock(&self) -> Option<LockToConfirm> {
         self.ownership
             .as_ref()

@@ -1,5 +1,6 @@
-//! Applier: records in the store which VIPs each group serves. Hosts may add a recorded VIP without
-//! first probing whether another machine uses it.
+//! Applier: writes a key to the store for each VIP that a group serves. Such a key shows that the
+//! VIP belongs to the group, so hosts may add it without first probing whether another machine uses
+//! it.
 
 use std::mem::replace;
 use std::net::IpAddr;

@@ -70,7 +70,8 @@ const AGENT_TOKEN: &str = "
 
 /// An ACL rule that the daemon's token needs, with its explanation.
 ///
-/// The policy prints `purpose` and `without` as one comment, and keeps their line breaks.
+/// In the generated ACL policy, the fields `purpose` and `without` form the rule's comment. Their
+/// line breaks are kept.
 pub(super) struct RequiredRule {
     pub(super) rule: Rule,
     purpose: &'static str,

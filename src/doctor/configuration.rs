@@ -1,5 +1,5 @@
-//! Applier: checks the configuration itself, and whether the running daemon has refused to reload
-//! it.
+//! Applier: the `doctor` checks that report errors and warnings in the config files, and a reload
+//! that the running daemon has refused.
 
 use std::collections::BTreeSet;
 

@@ -117,9 +117,9 @@ fn possible_voters(entries: &GroupRead) -> impl Iterator<Item = (&str, Option<&s
     const NO_PORT: &str = "on that host, remove --peer-watch=off; if its log reports that the UDP port is in use, free the port or change --peer-listen";
     const NO_MACHINE: &str =
         "on that host, remove --vouch=off, and check that /etc/machine-id has a valid ID";
-    // Advice for an unfit or drained host that cannot extend the leader's lease. It lists every
-    // possible cause, because such a host's key in the store does not show whether `--manage-vip`
-    // is set.
+    // Advice for an unfit or drained host that cannot extend the leader's lease. A missing
+    // `--manage-vip` is one possible cause, but the store has no record of that flag for such a
+    // host. Since we cannot tell which cause applies, the advice lists them all.
     const EITHER: &str =
         "that host needs --manage-vip, an id in /etc/machine-id, and no --vouch=off";
     let candidates = entries.candidates.iter().map(|host| {

@@ -19,8 +19,8 @@ pub(crate) struct HostFacts {
     pub is_daemons_user: bool,
     /// The capabilities that `--manage-vip` needs and this process lacks.
     pub missing_capabilities: Result<Vec<String>, String>,
-    /// True if `--kernel-lease=off` is set, but the kernel is too old to tag IP addresses with
-    /// vip-elector's protocol ID.
+    /// Whether `--kernel-lease=off` is set on a kernel that is too old for it. In that mode, the
+    /// daemon recognises its own VIPs by the protocol ID on each address, which needs Linux 5.18.
     pub lacks_protocol_ids: bool,
     /// The path of the runtime directory, and an error message if it is not writable.
     pub runtime_directory: (String, Result<(), String>),
@@ -35,8 +35,8 @@ pub(crate) struct HostFacts {
     pub sees_processes: bool,
     /// Running programs, such as keepalived, that could manage the same VIP.
     pub competitors: Vec<Process>,
-    /// The UDP address for receiving heartbeats, and whether its port is in use (`None` if
-    /// unknown). The whole field is `None` if heartbeats are disabled.
+    /// The UDP address for heartbeats, as `(address, port is in use)`. The second value is `None`
+    /// if it could not be determined. The field is `None` if heartbeats are disabled.
     pub heartbeats: Option<(SocketAddr, Option<bool>)>,
     /// Whether the running daemon owns the heartbeat port; `None` if that cannot be determined.
     pub daemon_has_port: Option<bool>,
@@ -85,7 +85,8 @@ pub(crate) enum Takeover {
     /// A fast takeover is possible: the kernel supports the nftables fence, which blocks a dead
     /// leader's VIP.
     Fast,
-    /// The described setting disables the fast takeover.
+    /// The configuration rules out a fast takeover. Contains the reason, such as "lock-delay is
+    /// set".
     Setting(&'static str),
     /// The kernel lacks the feature `missing`, which the nftables fence needs.
     KernelLacks {

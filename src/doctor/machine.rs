@@ -1,12 +1,14 @@
-//! Pure: on a machine that runs the private etcd, lists local faults first and omits the findings
-//! that are only their symptoms.
+//! Pure: orders the `doctor` findings on a machine that runs vip-elector's own etcd server, as set
+//! up by `init` or `join`. Faults of this machine come first, and findings that are only their
+//! symptoms are omitted.
 
 use super::report::{Findings, Level, Subject};
 use crate::private_etcd::{Effect, EtcdProblem};
 use crate::status::verdict::{Reason, Verdict};
 
-/// Returns a copy of the group's failover assessment, `verdict`, without the entries that are only
-/// symptoms of `problems`, the faults found in this machine's etcd member.
+/// Returns a copy of `verdict`, the assessment of whether a failover would work, without the
+/// entries that `problems` already explain. `problems` are the faults of this machine's etcd
+/// server.
 pub(super) fn without_explained(verdict: &Verdict, problems: &[EtcdProblem]) -> Verdict {
     let mut rest = verdict.clone();
     rest.explain_by(problems, false);

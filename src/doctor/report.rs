@@ -29,11 +29,13 @@ pub struct Report {
 }
 
 impl Report {
-    /// Merges the reports on several daemons, each given with its daemon's first group. A finding
-    /// about a whole daemon is attributed to that group.
+    /// Merges the reports of several daemons into one.
+    ///
+    /// Each item of `reports` is the name of a daemon's first group, and that daemon's report.
+    /// Findings that have no group are labelled with that name, to show which daemon they concern.
     ///
     /// If `shares` is set, a finding that all daemons have in common is instead listed once, at the
-    /// top and without a group.
+    /// top and without a label.
     pub(crate) fn merge(reports: &[(Option<String>, Self)], shares: bool) -> Self {
         let is_shared = |finding: &Finding| {
             let is_general_copy =

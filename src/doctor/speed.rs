@@ -12,9 +12,11 @@ use crate::config::duration::Go;
 /// The upper limit on the daemon's timeout for most store requests, regardless of the lock-delay.
 const MAX_CALL_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Returns the longest time that the store may take to confirm lock ownership without the leader's
-/// lease running out. With the nftables fence, only half of the fenced limit counts, because a new
-/// leader's lease must last for two consecutive requests.
+/// Returns how long the store may take to confirm that the leader holds the lock, before the
+/// leader's lease runs out.
+///
+/// The limit that applies with the nftables fence is halved, because a new leader's lease must last
+/// for two consecutive requests.
 pub(super) fn max_response_time(params: &LeaseParams) -> Duration {
     params
         .longest_answer()

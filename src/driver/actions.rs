@@ -69,8 +69,10 @@ pub trait Probes: Send {
     /// Performs [`Action::ProbeForHolder`]: checks before a takeover whether another machine still
     /// answers for the VIP.
     ///
-    /// `met` lists the group's known hosts. If it is given, any other machine that has only some of
-    /// the VIPs does not block the takeover; see [`Machine::hosts_if_duplicates`].
+    /// `met` lists the IP addresses of the group's known hosts. A machine that is not among them
+    /// and has only some of the VIPs is an address conflict rather than an old leader, so it does
+    /// not block the takeover. If `met` is `None`, no such exception is made. See
+    /// [`Machine::hosts_if_duplicates`].
     fn old_holder(
         &self,
         hosts: Option<Vec<IpAddr>>,

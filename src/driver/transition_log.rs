@@ -27,8 +27,10 @@ const PAUSE: Duration = Duration::from_millis(200);
 const COUNTDOWN_BEGINS: Duration = Duration::from_secs(5);
 const COUNTDOWN_STEP: Duration = Duration::from_secs(60);
 
-/// Periodically logs how much longer this host must wait before it may replace a failed leader. The
-/// wait applies to hosts that were not among the peers that extended that leader's lease.
+/// Periodically logs how much longer this host must wait before it may replace a vanished leader.
+///
+/// A leader can keep the VIP without the store while certain peers (its voters) extend its lease. A
+/// host that is not one of them must wait until any such extension has run out.
 #[derive(Debug, Default)]
 pub(super) struct Countdown {
     next: Option<Timestamp>,
@@ -493,9 +495,10 @@ fn log_store_problem(group: &str, before: &Status, after: &Status) {
         | FailureKind::LockDelayed
         | FailureKind::Changed => match problem.operation {
             StoreOperation::Joining => error!(group, error, "Failed to create session"),
-            // A request for the daemon's liveness check has failed. Before there is a session, that
-            // request registers the check. Later it refreshes the check, which keeps the session
-            // alive, so the next arm logs it like a failed renewal.
+            // `Living` requests maintain the store check that shows that this daemon is alive.
+            // While joining, they register the check, so a failure is an ordinary failed request.
+            // Afterwards they keep the session alive, so the next arm logs a failure as a failed
+            // renewal.
             StoreOperation::Living if after.phase == Phase::Joining => {
                 warn!(name: code::REQUEST_FAILED, group, error, "{store} {RETRYING}");
             }

@@ -63,8 +63,9 @@ struct Driver {
     last_cluster: Option<Arc<Cluster>>,
     last_fence: bool,
     replicas: Replicas,
-    /// Whether Patroni's member list can be trusted to name every host that may have the VIP. It is
-    /// set once this process has seen another member lead while this host was on the list.
+    /// Whether every host that may have the VIP is known to be on Patroni's member list. It becomes
+    /// true once this process sees a cluster state in which this host is a member and another
+    /// member is the leader.
     knows_members: bool,
 }
 
@@ -257,9 +258,10 @@ impl Driver {
         {
             self.requests
                 .push(refreshing.map(|_| (Event::DeadlineReached, None)).boxed());
-            // With a VIP for a replica, two daemons that cannot reach each other may both have
-            // added it. So if this host has the VIP, probe for a duplicate, and give the VIP up if
-            // one replies. At least the daemon whose member name sorts later runs this check.
+            // This VIP belongs on one of the PostgreSQL replicas. If two replicas' daemons cannot
+            // reach each other, both may have added it. So while this host has the VIP, probe for a
+            // duplicate, and give the VIP up if one replies. This branch runs when a member with an
+            // earlier name is unreachable, so at least one of the two daemons gets here.
             if matches!(self.machine.position(now), Position::Holding { .. }) {
                 let probing = Arc::clone(network)
                     .is_taken(None)

@@ -1,5 +1,5 @@
-//! Applier: saves Patroni's members, its pause state and whether this host had the VIP, for use
-//! after a daemon restart.
+//! Applier: saves state to disk in Patroni mode, so that it survives a restart of the daemon. The
+//! state is Patroni's member list, whether Patroni is paused, and whether this host had the VIP.
 
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;

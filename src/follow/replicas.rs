@@ -1,11 +1,11 @@
-//! Driver: decides which Patroni members cannot get a VIP that is meant for a replica.
+//! Driver: decides which Patroni members to skip when choosing the replica that gets a VIP.
 //!
-//! Such a VIP goes to the first replica in name order, but a member is skipped if its daemon
-//! declines the VIP.
+//! The VIP goes to the first replica in name order. A member is skipped if its daemon declines the
+//! VIP.
 //!
-//! A member whose daemon is unreachable may still have the VIP, and only a ping of the VIP would
-//! reveal that. So it is skipped only if it responds to pings, or if its Patroni has become
-//! unreachable too.
+//! A member whose daemon is unreachable may still have the VIP. We would notice that by pinging the
+//! VIP, but only if the member's firewall lets pings through. So such a member is skipped only if
+//! its host answers pings, or if its Patroni has become unreachable too.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
@@ -46,9 +46,11 @@ impl Replicas {
             .collect()
     }
 
-    /// Returns a future that checks which members may have the VIP unnoticed, because they are
-    /// running but ignore pings. It checks only members whose name sorts before this host's and
-    /// whose daemon is unreachable. Returns `None` if there are none.
+    /// Returns a future that updates `hidden`, the members that are running but ignore pings.
+    /// Pinging the VIP would not reveal whether one of them has it.
+    ///
+    /// A member is checked if its daemon is unreachable and its name sorts before this host's.
+    /// Returns `None` if there is no such member.
     pub(super) fn refresh(
         &self,
         now: Timestamp,

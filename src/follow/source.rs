@@ -1,4 +1,5 @@
-//! Driver: queries the store and Patroni's API for the current leader.
+//! Driver: finds out which member leads the Patroni cluster, by querying the store and Patroni's
+//! REST API.
 
 mod members;
 
@@ -41,7 +42,7 @@ pub(crate) struct Source {
     value: String,
 }
 
-/// The daemon's state that affects a read of the current leader.
+/// The parameters for one lookup of Patroni's leader, taken from the daemon's current state.
 #[derive(Default)]
 pub(super) struct Reading {
     /// The members to skip for a replica VIP, because their daemons would not take it.
@@ -140,10 +141,11 @@ impl Source {
                 Ok(Seen::Other(Some(documents::name(&key.value))))
             }
             (Some(key), None) => {
-                // The leader key has our configured name, but the config file may have been copied
-                // from another member. So check that the named member's address is this host's.
-                // This is needed only while the local Patroni is down; otherwise its HTTP 503 stops
-                // this host from taking the VIP.
+                // Patroni's leader key contains the member name in our config. But the config may
+                // have been copied from another host, so check that this member's IP address is
+                // ours. The check is needed only while the local Patroni is down. A running Patroni
+                // that is not the leader responds with HTTP 503, which already keeps this host from
+                // taking the VIP.
                 let member = cluster
                     .members
                     .get(&self.value)

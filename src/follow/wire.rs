@@ -45,8 +45,8 @@ const LEASE: u8 = 8;
 pub(super) enum Kind {
     /// The sender is running, and requests the VIP holder's list of client connections.
     Hello = 1,
-    /// Patroni has chosen the sender, which requests that the other daemons give up their lease on
-    /// the VIP.
+    /// A handover request. Patroni has made the sender's host the one that should have the VIP, so
+    /// the sender asks the other daemons to give up their lease on it.
     Question = 2,
     /// The sender has given up its right to the VIP, in response to the handover request
     /// (`Question`) that had the same number.
@@ -76,10 +76,10 @@ pub(crate) fn id_of(mut addresses: Vec<IpAddr>) -> GroupId {
     group_id(&texts.join(" "))
 }
 
-/// Returns the number that identifies this process in its hellos.
+/// Returns the ID that this process puts in its `Hello` datagrams.
 ///
-/// The low 32 bits must be set, or a follower of version 0.8 assumes that the sender has no
-/// heartbeats.
+/// The low 32 bits are all set for compatibility. Otherwise a daemon of version 0.8 would conclude
+/// that this process does not send heartbeats.
 pub(super) fn hello_of(random: u128) -> u128 {
     random | u128::from(u32::MAX)
 }

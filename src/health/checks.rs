@@ -29,9 +29,11 @@ const MIN_READ_INTERVAL: Duration = Duration::from_millis(200);
 /// The retry delay after a failed request to Consul.
 const PAUSE: Duration = Duration::from_secs(1);
 
-/// If this many reads of the Consul checks fail at startup, this host carries on without them. It
-/// does so only if the configured check is bound to the session. Consul then enforces the check
-/// itself, so only maintenance mode would go unnoticed.
+/// How many times the daemon tries to read this host's Consul checks at startup before it carries
+/// on without them.
+///
+/// It carries on only if the configured check is bound to the session. Consul then enforces that
+/// check itself, so only maintenance mode would go unnoticed.
 const TRIES: u32 = 3;
 
 /// The retry delay after Consul denies a request. It is long, because an operator must fix the
@@ -133,7 +135,7 @@ fn warn_hidden(group: &str, error: &str) {
     );
 }
 
-/// What is kept from one read to the next.
+/// State that outlives a failed query for this host's Consul checks, and is reused by the retry.
 #[derive(Debug, Default)]
 struct Known {
     /// The name of this host's Consul node, from the first agent that responded. It is cached
@@ -144,7 +146,8 @@ struct Known {
     unseen: Unseen,
 }
 
-/// Reads the checks until a read fails.
+/// Watches the Consul health checks of this host's node, and publishes the results on `report`.
+/// Returns only when a request fails.
 async fn read_on(
     group: &str,
     wanted: &Wanted,

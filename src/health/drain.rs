@@ -80,7 +80,8 @@ pub(super) async fn follow(
     }
 }
 
-/// Reads the drains until a read fails.
+/// Watches the store's list of drained hosts, and publishes on `report` whether it contains one of
+/// this host's names (`values`). Returns only when a request fails.
 async fn read_on(
     values: &BTreeSet<String>,
     store: &impl Connection,

@@ -21,18 +21,20 @@ use crate::config::CheckMode;
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct GroupCheck {
     pub(crate) id: String,
-    /// Whether polling is used only to detect the check's `warning` state. Consul handles the
-    /// `critical` state itself, by invalidating the groups' sessions. Such a group can therefore
-    /// continue through another agent if the polled one is down.
+    /// Whether the daemon polls this check only to detect its `warning` state.
     ///
-    /// This is false if the leader can keep the VIP without Consul, with the other hosts' support,
-    /// since a lost session would not stop it.
+    /// If true, the `critical` state is left to Consul, which ends the group's session. The group
+    /// does not depend on the polled agent then, and can continue through another agent if that one
+    /// is down.
+    ///
+    /// It is false if the leader's peers can extend its lease without Consul, because ending the
+    /// session would not stop such a leader.
     pub(crate) only_warns: bool,
 }
 
 impl GroupCheck {
-    /// Returns the health that these groups get from the polled result. If they poll only to detect
-    /// warnings, every result other than `Failing` is treated as good.
+    /// Converts this check's polled result into the health of the groups that use the check. If
+    /// `only_warns` is set, every result except `Failing` counts as good.
     pub(super) fn counted(&self, health: Option<&Health>) -> Health {
         match health {
             Some(failing @ Health::Failing { .. }) => failing.clone(),
@@ -71,8 +73,12 @@ impl GroupChecks {
         self.warnings.borrow().get(id).cloned()
     }
 
-    /// Returns whether the check `id` is bound to a session, but listed by neither the Consul agent
-    /// nor the catalog. Its `warning` state then goes unnoticed.
+    /// Returns whether the check `id` is invisible to this daemon, for example because its ACL
+    /// token may not read it.
+    ///
+    /// This applies to a check that is bound to a session, but that neither the Consul agent nor
+    /// the catalog lists. Consul still ends the session if the check turns critical, but the daemon
+    /// cannot see a `warning`.
     pub(crate) fn is_hidden(&self, id: &str) -> bool {
         self.hidden.borrow().contains(id)
     }

@@ -113,9 +113,9 @@ impl PolledCheck {
             Seen::Critical { output } => output.is_empty(),
             Seen::Missing => true,
         };
-        // A check that seems missing or has no result may only mean that the agent is reloading.
-        // But a reloading agent does not update the catalog, so if the catalog shows the same
-        // state, it is real.
+        // While the Consul agent reloads, it briefly reports checks as missing or without a result.
+        // It does not copy those temporary states to the catalog. So if the catalog agrees with the
+        // agent, the cause is not a reload.
         let in_catalog = self.own(listed).and_then(|listed| listed.seen.as_ref());
         has_no_result && in_catalog != Some(seen) && self.tracker.verdict(now) == Verdict::Passing
     }

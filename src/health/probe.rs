@@ -1,4 +1,5 @@
-//! Applier: runs the local health probe periodically.
+//! Applier: periodically runs the health check that is configured for this host, such as a command
+//! or an HTTP request, and reports the host's health.
 
 use std::future::Future;
 use std::time::Duration;
@@ -60,9 +61,10 @@ pub(super) async fn follow(
 ) {
     let mut known = report.borrow().clone();
     if let Health::Failing { reason: why, .. } = known {
-        // `Failing` means that the probe failed in `prefer` mode, in which this host may still be
-        // leading. If a reload has since made the probe mandatory, do not carry that failure over.
-        // Start from `Unknown`, so that the first new result decides.
+        // The previous probe was failing under `health-mode: prefer`, which still allows this host
+        // to lead. If the mode is still `prefer`, keep that failure. If a reload has changed it to
+        // `require`, the old failure would make the leader step down at once. So start from
+        // `Unknown`, and let the first new result decide.
         known = if probe.only_prefers {
             Health::Bad(why)
         } else {

@@ -174,7 +174,9 @@ fn stopping_lines(text: &str) -> Vec<usize> {
         if !has(&names) {
             continue;
         }
-        // Track variables assigned here, since they may hold keepalived's name or PID.
+        // This statement mentions keepalived. If it assigns a variable, as in
+        // `PID=$(pidof keepalived)`, remember the variable's name, so that a later `kill $PID` is
+        // detected too.
         let variable = text.trim().split_once('=').map(|(name, _)| name);
         names.extend(variable.filter(|_| names.len() < MAX_NAMES));
         let is_managed =
@@ -186,9 +188,10 @@ fn stopping_lines(text: &str) -> Vec<usize> {
                 .any(|signal| text.contains(signal));
         let stops = kills || is_managed && has(&["stop", "--now"]);
         let then_fails = !has_fallback && statements.peek().is_some_and(|next| fails(next.text));
-        // Report a line that stops keepalived, unless the script exits with a failure right
-        // afterwards, which vip-elector does notice. Always report a restart, since that would
-        // start keepalived again.
+        // Some scripts stop keepalived to force a failover, which has no effect on vip-elector.
+        // Report such a line, unless the script next exits with an error and so fails the health
+        // check anyway. Always report a line that restarts keepalived, because it would bring
+        // keepalived back.
         if stops && !then_fails || is_managed && has(&["restart"]) {
             lines.push(line);
         }

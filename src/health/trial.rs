@@ -22,7 +22,8 @@ const LIMIT: Duration = Duration::from_secs(20);
 /// The maximum number of concurrent check queries to Consul.
 const MAX_CONCURRENT: usize = 16;
 
-/// Runs the parts of the health probe that are new or newly mandatory. Returns the reason if one
+/// Test-runs the health checks that are new or changed in `new`. If `health-mode` goes from
+/// `prefer` to `require`, or the timeout gets shorter, runs all of them. Returns the reason if one
 /// fails. Cancel safe.
 pub(crate) async fn try_probe(old: &Config, new: &Config) -> Option<String> {
     let probe = new.probe.as_ref()?;

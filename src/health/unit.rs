@@ -85,8 +85,10 @@ impl HealthProbe for UnitProbe<'_> {
                 self.has_answered = true;
                 state_to_result(&state)
             }
-            // Fall back to the unit's symlink. The helper socket may be missing, for example with
-            // unit files from an earlier release, and such a host must still be able to lead.
+            // systemd has never answered our query. The socket unit that runs `systemctl` for us
+            // may be missing, as with unit files from an earlier release. Such a host must still be
+            // able to lead. So fall back to checking for the `invocation:` symlink that systemd
+            // creates for each started unit.
             Some(Err(error)) if !self.has_answered => {
                 if !std::mem::replace(&mut self.has_warned, true) {
                     warn!(

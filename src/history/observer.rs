@@ -192,8 +192,9 @@ fn step_down_event(host: &str, step_down: &StepDownReason, request: Option<u64>)
             format!("{host} could not hold the VIP: {}", wording::of_core(why))
         }
         StepDownReason::Unhealthy(why) => {
-            // Record only a summary of the cause. The text may be Consul's raw refusal of a
-            // session, which can arrive before the health check itself is seen failing.
+            // Record a summary rather than `why.text`, which may be a raw Consul error. That
+            // happens if Consul refuses a session because of the failing check before this daemon
+            // has seen the check fail.
             let why = Explanation::summary_of(&why.text, &why.causes);
             format!("{host} was unhealthy: {why}")
         }

@@ -19,7 +19,7 @@ pub struct HookState {
     /// The trigger key's modify index from the last time that this host acquired the lock. It never
     /// decreases. `None` if this host has not led yet.
     pub term: Option<u64>,
-    /// The trigger value of the leader, if there is one.
+    /// The name of the host that leads the group (its `trigger-value`), if there is a leader.
     pub leader: Option<String>,
 }
 
@@ -66,12 +66,13 @@ pub(super) fn after_leading(led: &HookState) -> HookState {
     }
 }
 
-/// Derives the hook state of one group from its status snapshots. It is unrelated to Patroni mode.
+/// Tracks one group's status, and works out whether this host is leader, standby or faulty for the
+/// purpose of running hooks. Despite its name, this type is not specific to Patroni mode.
 #[derive(Debug, Default)]
 pub(crate) struct Follower {
     state: Option<HookState>,
-    /// The term (the lock's index in the store) of this host's last time as leader. It is stored
-    /// separately so that it survives while the hook state is unknown.
+    /// The lock's index in the store when this host last became leader. `state` has a copy, but
+    /// loses it whenever it is reset to `None`.
     term: Option<u64>,
     /// Whether another program has had the VIP on this host, and it is not yet decided which host
     /// gets it next.
@@ -115,9 +116,9 @@ impl Follower {
         held: Option<bool>,
     ) -> Option<HookState> {
         if self.may_inherit {
-            // Another program has just had the VIP here, and this host may be about to take it
-            // over. Forget the previous state. If that was a fault, its end would otherwise run
-            // `on-standby`, which might stop the service.
+            // Until just now, another program had the VIP on this host, and this daemon may be
+            // about to take it over. Forget the previous state. Otherwise a recovery from `Fault`
+            // would run `on-standby`, which might stop the service that is still in use.
             self.state = None;
         }
         if let Some((role, reason, leader)) = self.role(own, status, term, held) {

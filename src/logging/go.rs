@@ -33,9 +33,9 @@ type Named = Vec<(&'static str, Value)>;
 /// A tracing layer that writes Go-compatible log lines to standard output.
 pub(super) struct Go {
     out: Standard,
-    /// For each group, the fields of the log event with which it started. They are kept because the
-    /// Go implementation repeats some of them in later lines. A group has no entry if it started
-    /// before a reload switched to this format.
+    /// The fields of each group's `GROUP_STARTED` log event, by group name. The Go version of
+    /// vip-elector repeats some of these fields in later lines, so we need them again. A group is
+    /// missing if it started before a reload set `log-format: go`.
     beginnings: Mutex<BTreeMap<String, Named>>,
 }
 

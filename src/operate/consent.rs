@@ -33,9 +33,10 @@ impl<S: Admin> Operator<'_, S> {
         let open = |views: &[GroupView]| {
             let waits =
                 self.context.consent != Consent::Given && refuse::may_get_ready(views, host);
-            // Count the groups that the drain would leave without a leader. Also count those left
-            // with only unhealthy standbys, unless this is a script: its drain proceeds with a
-            // warning anyway, so waiting for a standby to recover is pointless.
+            // Count the groups that are worth waiting for, because the drain might be refused in
+            // their current state. That is so if the drain would leave no leader. It is also so if
+            // only unhealthy standbys would remain, except when run from a script
+            // (`Consent::Assumed`), which only gets a warning.
             let may_refuse = self.context.consent != Consent::Assumed;
             let is_open = |view: &&GroupView| {
                 refuse::leaves_no_leader(view, host)
@@ -46,10 +47,11 @@ impl<S: Admin> Operator<'_, S> {
         Ok(self.views_when(self.groups, READY_TIMEOUT, open).await?)
     }
 
-    /// Returns the hosts that are expected to take over from `host`.
+    /// Returns the hosts that are expected to take over from `host` when it is drained.
     ///
-    /// The drain is written only if these are still undrained. Otherwise two concurrent drains
-    /// could each rely on the other's host.
+    /// The store accepts the drain only if none of these hosts has been drained meanwhile.
+    /// Otherwise, hosts A and B could be drained at the same time, each on the assumption that the
+    /// other takes over.
     pub(super) fn expected_successors<'a>(
         &self,
         host: &str,

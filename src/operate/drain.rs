@@ -219,8 +219,10 @@ impl<S: Admin> Operator<'_, S> {
                 })
                 .await?;
             if left.is_empty() {
-                // The daemon has reacted. Return the groups in which the host was no candidate at
-                // our first read: it may have become one just before the drain was written.
+                // The host has withdrawn from every group in which it could lead, so its daemon
+                // honours the host-wide drain key. The remaining groups (`unable`) are still
+                // unverified, so return them: the host may have become a candidate there just
+                // before the drain.
                 return Ok(unable);
             }
         }

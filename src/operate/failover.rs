@@ -119,9 +119,10 @@ impl<S: Admin> Operator<'_, S> {
             let new = daemon.and_then(|daemon| plan::new_vip_wait(&read.entries.read, daemon));
             let voters = read.entries.read.voters.as_ref().map(|read| &read.voters);
             match plan::wait(&lock, voters, daemon, &group.unmanaged, has_address) {
-                // The daemon is holding back a newly configured VIP until it is sure that no other
-                // machine uses it. End that wait only if the operator named exactly this group, so
-                // that it is not ended as a side effect of failing over from a dead leader.
+                // The daemon is delaying a newly configured VIP until it is sure that no other
+                // machine uses it. Skip that delay only if the operator named this group and no
+                // other. A `failover` for several groups is probably about a dead leader, and must
+                // not also activate an unchecked VIP.
                 Ok(None) | Err(Refusal::Held(_))
                     if new.is_some() && is_named && groups.len() == 1 =>
                 {
@@ -134,9 +135,10 @@ impl<S: Admin> Operator<'_, S> {
                 Err(why) => failed.push(refused(key, &why)),
             }
         }
-        // Some groups may never have had a leader, and be waiting because another machine answers
-        // for their VIP. That suggests a mistyped trigger key, so they must not be forced as a side
-        // effect. Refuse them unless all selected groups are in that state.
+        // `occupied` marks a group that has never had a leader, and whose VIP is in use by another
+        // machine. The likely cause is a mistyped trigger key. Force such groups only if the
+        // operator selected no other kind of group. In a mixed selection, they were probably
+        // included by accident.
         let occupied = waits.iter().filter(|(_, wait)| wait.occupied.is_some());
         if occupied.count() < groups.len() {
             let first = waits.extract_if(.., |(_, wait)| wait.occupied.is_some());

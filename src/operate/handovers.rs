@@ -112,10 +112,10 @@ impl Request {
         };
         let outcome = match self.succession.removal {
             Removal::NotSeen => outcome,
-            // The leader is waiting for vip-manager to remove the VIP, so keep polling even if the
-            // request key is gone. If the leader gives up, it deletes that key and only then writes
-            // its name back to the trigger key. We need that second write to report the right
-            // error.
+            // The leader is waiting for vip-manager to remove the VIP. Keep polling, even if our
+            // switchover request has disappeared from the store. A leader that gives up first
+            // deletes the request, and then writes its name back to the lock. If we stopped between
+            // those two steps, we would report the wrong error.
             Removal::Awaited => return true,
             Removal::Failed => Err(HandoverError::VipNotRemoved(self.succession.from.clone())),
         };

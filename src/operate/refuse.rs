@@ -186,8 +186,8 @@ pub(super) fn leaves_only_failing(view: &GroupView, host: &str) -> bool {
         && expected_successor(view, host).is_some()
 }
 
-/// Returns a host that can lead the group if `host` is drained, if possible one that `switchover`
-/// would accept.
+/// Returns another host that can lead the group once `host` is drained. Healthy hosts are
+/// preferred.
 pub(super) fn expected_successor<'a>(view: &'a GroupView, host: &str) -> Option<&'a str> {
     healthy_hosts(view)
         .chain(eligible_hosts(view))

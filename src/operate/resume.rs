@@ -13,7 +13,8 @@ use super::{Error, Operator, refuse, text};
 use crate::wording;
 
 impl<S: Admin> Operator<'_, S> {
-    /// Ends the drains of a host, and waits until it is a candidate again, where it can be one.
+    /// Allows a drained host to lead again. Then waits until the host has rejoined the election in
+    /// each group in which it is fit to lead.
     pub(super) async fn resume(&self, host: &str) -> Result<(), Error> {
         let (views, host_drains) =
             wait::read(async || self.inspector.read_views(self.groups).await).await?;

@@ -14,13 +14,18 @@ use super::{Error, runtime, warn, write};
 use crate::config::{Config, Group};
 use crate::daemon::store::AdminClient;
 
-/// Writes the VIP's tombstone if `is_retire` is set, or else deletes it, in each group that knows the
-/// VIP. With `is_named`, a configuration's only group is changed even if it does not know the VIP.
+/// Bars the VIP `address` from being added (`is_retire`), or allows it again, by writing or
+/// deleting its tombstone key. This is done in every group that has or had the VIP.
+///
+/// If the operator selected the configuration explicitly (`is_named`) and it has only one group,
+/// that group is changed even if it has no record of the VIP. The group must have run before,
+/// though.
 ///
 /// # Errors
 ///
-/// Fails if a write fails or no group knows the VIP. A failed read is an error only if an unread
-/// group's file has the VIP, or if no other group knows it.
+/// Fails if a write fails, or if no group has a record of the VIP. A group that cannot be read is
+/// an error if its config file lists the VIP, or if no other group was changed. Otherwise it only
+/// causes a warning.
 pub(crate) fn set_tombstone(
     targets: &[(AdminClient, Config)],
     address: IpAddr,

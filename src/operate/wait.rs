@@ -16,9 +16,11 @@ use crate::config::Group;
 /// How long a daemon may take to act on a request, and how long the new leader may take to appear.
 pub(super) const HANDOVER_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// How long a command waits for a host to become a candidate, or to start extending the leader's
-/// lease as a voter. After a handover, that takes half a second. After a restart it takes longer,
-/// because Consul blocks the host's candidate key for a lock-delay once the old session has ended.
+/// How long a command waits for a host to become ready, either as a candidate or as a peer that
+/// extends the leader's lease.
+///
+/// After a handover, that takes half a second. A restarted daemon needs longer: once its old
+/// session has ended, Consul blocks its candidate key for one lock-delay.
 pub(super) const READY_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The minimum pause between two polls, and therefore the resolution of measured handover times.
@@ -89,8 +91,8 @@ impl<S: Admin> Operator<'_, S> {
         self.views_when(groups, Duration::ZERO, |_| 0).await
     }
 
-    /// Polls `groups` until `open` returns zero or stops decreasing for `timeout`, and returns
-    /// their last state.
+    /// Polls the state of `groups` until nothing is pending, and returns the last state. `open`
+    /// counts the pending items in a state. Gives up if that count has not decreased for `timeout`.
     pub(super) async fn views_when(
         &self,
         groups: &[Arc<Group>],

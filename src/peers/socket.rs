@@ -87,7 +87,8 @@ const NO_WAKE_INTERVAL: Duration = Duration::from_millis(50);
 /// can be matched to it.
 const REMEMBERED: Duration = Duration::from_secs(5);
 
-/// The pause after a failed read, and the longest wait before heartbeats are checked again.
+/// The longest time for which the socket's task sleeps while it monitors heartbeats. The task also
+/// sleeps this long after a failed read from the socket.
 const PAUSE: Duration = Duration::from_millis(100);
 
 /// The interval between attempts to bind the UDP port.
@@ -188,7 +189,8 @@ impl PeerSocket {
         Ok(socket)
     }
 
-    /// Opens the socket of [`unbound`](Self::unbound), unless it is open.
+    /// Binds the UDP port if that has not happened yet, and returns the bound socket. A
+    /// `PeerSocket` created by [`unbound`](Self::unbound) has no port until this succeeds.
     pub(crate) fn try_to_bind(&self) -> Result<&AsyncFd<UdpSocket>, BindError> {
         if let Some((socket, _)) = self.bound.get() {
             return Ok(socket);
@@ -282,8 +284,9 @@ impl PeerSocket {
         self.open_inbox(secret, None, InboxState::of(group, true, true))
     }
 
-    /// Opens the inbox of one of a few groups that share this secret. Together they send and receive
-    /// one heartbeat every `interval`.
+    /// Opens a group's inbox in a process that runs a small number of groups, all with the same
+    /// `secret`. The groups share their heartbeats: one datagram per peer every `interval` serves
+    /// all of them.
     pub fn open_shared(&self, secret: &Secret, interval: Duration, group: GroupId) -> Inbox {
         let is_slow = interval > NO_WAKE_INTERVAL;
         self.open_inbox(secret, Some(interval), InboxState::of(group, true, is_slow))
@@ -321,7 +324,8 @@ impl PeerSocket {
         }
     }
 
-    /// Fills the inboxes and repeats heartbeats, for as long as it is polled.
+    /// Runs the socket's I/O loop, until the future is dropped. It delivers received datagrams to
+    /// each group's inbox, and periodically resends this host's heartbeats.
     pub async fn deliver(self) {
         let was_open = self.bound_to().is_some();
         let socket = loop {

@@ -64,7 +64,8 @@ pub fn group_id(trigger_key: &str) -> GroupId {
     GroupId(u64::from_be_bytes(id))
 }
 
-/// The secret of a receiver, prepared for signing and verifying.
+/// An HMAC key for signing and verifying datagrams. Each host publishes a secret in the store, and
+/// datagrams sent to that host are signed with a key made from its secret.
 #[derive(Clone)]
 pub struct Key {
     id: SecretId,
@@ -146,7 +147,8 @@ impl<'a> Unverified<'a> {
         .then_some(Self(signed))
     }
 
-    /// Returns the id of the receiver's secret, as stated in the datagram.
+    /// Returns the ID of the secret with which this datagram claims to be signed. The receiver uses
+    /// it to look up the key for verifying the signature.
     pub const fn to(&self) -> SecretId {
         self.0.id
     }

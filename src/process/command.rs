@@ -141,7 +141,8 @@ impl Running {
             return start(user);
         }
         let permit = START_PERMIT.acquire();
-        // A task, so that the pipe gets its reader even if the caller stops waiting.
+        // Start `cat` from a separate task, which continues even if the caller times out or is
+        // cancelled. Otherwise the pipe would be left with no process reading from it.
         let starting = tokio::spawn(async {
             let _permit = permit.await;
             spawn_blocking(|| start(None)).await?
@@ -220,8 +221,10 @@ fn printing_into_a_pipe(shell: &mut Command) -> io::Result<pipe::Receiver> {
     pipe::Receiver::from_owned_fd(OwnedFd::from(read))
 }
 
-/// Starts the shell from a blocking thread, because the main thread may have capabilities. If the
-/// caller stops waiting, the shell is killed as soon as it has started.
+/// Starts the shell from one of tokio's blocking threads. Linux capabilities are per thread, and
+/// the shell must not inherit those that the main thread may have.
+///
+/// If the caller stops waiting, the shell is killed as soon as it has started.
 async fn spawn(
     shell: Command,
     command: String,

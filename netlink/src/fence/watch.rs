@@ -93,9 +93,10 @@ pub(super) enum Change {
 fn read(notification: &Answer<'_>, port: u32) -> Option<Change> {
     let (family, kind, about) = notification.of_nftables()?;
     let change = match kind {
-        // A rule was added to a `netdev` table, which versions before 0.4 used. If a ruleset saved
-        // back then is being loaded, it may block our VIPs. Treat this like a removed fence, so
-        // that the restore clears them from that table.
+        // A rule was added to a `netdev` table, the kind that vip-elector used before 0.4. This
+        // happens when a firewall ruleset saved back then is loaded, and its rules may block our
+        // VIPs. Report `Removed`: the daemon then rebuilds its own tables, and also deletes the
+        // VIPs from the old one.
         libc::NFT_MSG_NEWRULE if family == libc::NFPROTO_NETDEV => Change::Removed,
         _ if family == libc::NFPROTO_NETDEV => return None,
         libc::NFT_MSG_DELTABLE => Change::Removed,

@@ -90,9 +90,11 @@ fn login(reader: &mut Reader<'_>) -> Option<SecretString> {
     Some(format!("{name}:{}", password.expose_secret()).into())
 }
 
-/// Looks up the etcd password in the flags, then the environment, then the config files. A password
-/// can also be given as part of the user (`user:password`); it then ranks with the source that set
-/// the user.
+/// Looks up the etcd password in the flags, then the environment, then the config files.
+///
+/// The user name may include the password, as `user:password`. For example,
+/// `--etcd-user=bob:secret` counts as a password from a flag, and so overrides one from the
+/// environment.
 fn written_password(reader: &mut Reader<'_>, user: Option<&Written>) -> Option<Source> {
     let behind_user = |is_on_level: fn(&Origin) -> bool| {
         let user = user.filter(|user| is_on_level(&user.origin))?;

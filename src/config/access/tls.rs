@@ -100,8 +100,11 @@ fn trusted(reader: &mut Reader<'_>) -> Option<(&'static str, Written)> {
         .or_else(|| reader.credential("consul-ca.pem").map(file))
 }
 
-/// Returns the path of etcd's CA file. vip-manager's `etcd-ca-file` is accepted too, since a CA
-/// grants no permissions. `ETCDCTL_CACERT` has the lowest precedence, as in the Go vip-elector.
+/// Returns the path of the CA file for verifying etcd's certificate.
+///
+/// The `etcd-ca-file` in vip-manager's config is one of the fallbacks. Borrowing it is safe
+/// because, unlike a password or client key, it gives this daemon none of vip-manager's access
+/// rights. `ETCDCTL_CACERT` has the lowest precedence, as in the Go vip-elector.
 fn etcd_ca(reader: &mut Reader<'_>) -> Option<Written> {
     let name = ETCD_CA_FILE.name;
     reader

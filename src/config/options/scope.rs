@@ -3,8 +3,9 @@
 
 use crate::config::Group;
 
-/// Formats a group's value of an option in config file syntax; `None` if the option has no effect
-/// in that group. `check-config` prints this value, and a reload compares it.
+/// A function that returns the value of one option in the given group, formatted as in a config
+/// file. It returns `None` if the option has no effect in that group. `check-config` prints the
+/// result, and a reload uses it to detect changes.
 pub(in crate::config) type GroupValue = fn(&Group) -> Option<String>;
 
 /// The daemon's mode: it either elects a leader itself or follows Patroni's leader.

@@ -72,9 +72,11 @@ impl Takeover {
         Ok(())
     }
 
-    /// Watches the interfaces, and takes over a VIP whenever a vip-manager that is still running
-    /// adds it. Failures are ignored here: the task that manages the VIPs reports the foreign VIP
-    /// as a reason why this host cannot hold it.
+    /// Watches for VIPs that a still running vip-manager adds to this host, and brings each under
+    /// this daemon's control.
+    ///
+    /// Errors are not logged here. If a VIP cannot be taken over, the task that manages the VIPs
+    /// already reports that another program has added it.
     pub(super) async fn go_on(self) {
         let changes = self
             .group

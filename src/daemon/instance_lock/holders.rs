@@ -58,7 +58,11 @@ impl From<libc::flock> for Lock {
     }
 }
 
-/// The process that listens on the Unix socket whose number is encoded in a lock's length.
+/// The identity of a process that holds a byte-range lock, as reported by the kernel for its Unix
+/// socket.
+///
+/// Each daemon listens on a numbered Unix socket, and uses that number as the length of its locks.
+/// Other processes can thus find the socket from a lock.
 #[derive(Clone, Copy)]
 struct SocketOwner {
     pid: i32,
@@ -66,11 +70,12 @@ struct SocketOwner {
     has_net_admin: bool,
 }
 
-/// Returns the vip-elector daemon that has locked the range at `start`, if there is one.
+/// Returns the vip-elector daemon that holds a lock on the byte range at `start`, if there is one.
 ///
-/// `first` is the one lock that `F_GETLK` has reported for the range. If that lock is not a trusted
-/// daemon's, it may hide one that is, so the others are read from `/proc/locks`. That file omits
-/// holders in other containers. `what` names the locked object in the log.
+/// Several processes can lock the same range, but `F_GETLK` reports only one lock, passed as
+/// `first`. If that lock belongs to an untrusted process, this function searches `/proc/locks` for
+/// the others. That file omits processes in other containers. `what` names the locked object in the
+/// log.
 pub(super) async fn find(namespace: &File, start: i64, first: Lock, what: &str) -> Option<Holder> {
     if let Some(holder) = verify(first, start).await {
         return Some(holder);

@@ -11,8 +11,10 @@ use vip_store::access::Endpoint;
 
 use crate::runtime::checksum;
 
-/// The number of bytes of the lock file that are reserved for each lock name. A lock's length
-/// encodes its process's number, so this also limits the number of vip-elector processes on a host.
+/// The number of bytes of the lock file that are reserved for each lock name.
+///
+/// Each daemon on a host has a unique number, and identifies itself by locking that many bytes. So
+/// this size also limits the number of daemons on a host.
 pub(super) const RANGE_SIZE: i64 = 1 << 16;
 
 /// Returns the offset at which the range of `name` starts.

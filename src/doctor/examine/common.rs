@@ -74,8 +74,8 @@ impl Examination {
         for (name, unit) in gather::health::units(config) {
             health::evaluate_unit(name, &unit, findings);
         }
-        // Evaluate the host's health, except in Patroni mode without a configured health check.
-        // There, the findings on whether a failover would work already cover it.
+        // Skip the health findings in Patroni mode if no health check is configured. The assessment
+        // of whether a failover would work already reports this host's health in that case.
         if config.follow.is_none() || config.probe.is_some() {
             let is_harmless = self.stops.is_empty();
             let facts = gather::health::gather(config, host, reports, self.user, is_harmless)?;

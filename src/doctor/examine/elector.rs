@@ -60,16 +60,16 @@ pub(in crate::doctor) fn run(
     }
     runtime.shutdown_background();
 
-    // Note whether a VIP is present that vip-elector did not add. With the private etcd, an
-    // operator may have added it on purpose during an outage. Only the logic of `status` recognises
-    // that, so it is run below.
+    // Check whether this host has a VIP that vip-elector did not add. On a site whose etcd was set
+    // up by `init`, an operator may have added the VIP deliberately during an outage. Only the code
+    // behind `status` recognises such a VIP, so we run that code below.
     let addresses = facts.groups.iter().flat_map(|group| &group.addresses);
     let mut copies = addresses.flatten().flat_map(|address| &address.vip_copies);
     let may_be_manual = is_private && copies.any(|copy| copy.ours == Some(false));
-    // Evaluate the groups again as `status` would, if a group could not be read or a VIP may have
-    // been added manually. The first reads may have failed only because they use a short timeout
-    // while the store has no Raft leader. The retry waits longer, unless the store has already
-    // timed out.
+    // Assess the groups with the code behind `status` if a VIP may have been added manually, or if
+    // a group could not be read. Our earlier reads use a short timeout, and can fail just because
+    // the store is electing a Raft leader. This second attempt waits longer, unless the store has
+    // already timed out.
     let is_unread = reads().any(|read| read.view.is_none());
     let retried = (is_unread || may_be_manual).then(|| examination.verdicts(short_timeout));
 

@@ -1,4 +1,5 @@
-//! Applier: examines a host that follows Patroni.
+//! Applier: runs the `doctor` checks for a host in Patroni mode, where Patroni decides which host
+//! gets the VIP.
 
 use std::io;
 

@@ -27,8 +27,9 @@ pub(super) fn evaluate(
         election::evaluate(key, &facts.group.trigger_value, read, host, &mut own);
     }
     let has = |kinds: &[Kind]| is_ours && verdict.reasons.iter().any(|reason| reason.is_any(kinds));
-    // A manually added VIP is reported in two cases: as an emergency measure while no host leads,
-    // and as a duplicate on the leader. Whether the group has a leader tells them apart.
+    // An operator may have added the VIP manually. If the group has no leader, that is an emergency
+    // measure. If it has one, the VIP is an unwanted duplicate. Both give the same `Kind`, so we
+    // need to know whether there is a leader.
     let is_led = read.view.iter().any(|view| view.leader.is_some());
     // If an operator added the VIP manually while there is no leader, skip the VIP checks and their
     // advice. Another finding gives the only safe steps for removing that VIP.
@@ -49,12 +50,12 @@ pub(super) fn evaluate(
         findings.remove(&[Subject::Etcd]);
     }
     // During initial setup or a migration from keepalived, another program is expected to have the
-    // VIP. Drop the findings that would advise stopping it.
+    // VIP. Do not advise the operator to stop that program.
     if has(&[Kind::BesideKeepalived, Kind::HalfSetUp]) {
         own.remove(&[Subject::Address, Subject::Rivals]);
     }
-    // If the private etcd cannot be read, drop the resulting errors about the lock and the
-    // candidates. Another finding already explains the cause.
+    // If the etcd that `init` set up cannot be read, a separate finding explains why. Drop the
+    // follow-on errors about reading the lock and the candidates.
     if host.store.is_private && read.key.is_err() {
         own.remove(&[Subject::Lock, Subject::Candidates]);
     }

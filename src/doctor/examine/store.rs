@@ -75,8 +75,8 @@ fn expected_lease_params(
     takeover: &Option<Takeover>,
 ) -> LeaseParams {
     match takeover {
-        // If the current user may not test the nftables fence, assume that it works, as it does on
-        // most kernels.
+        // `Forbidden` means that the current user lacks the privileges to test our nftables rules.
+        // Assume that they work, as they do on most kernels.
         Some(Takeover::Fast | Takeover::Forbidden) if config.vouches() => {
             fast_takeover_lease_params(group)
         }

@@ -1,4 +1,7 @@
-//! Applier: finds VIPs left over in the nftables fence, and checks whether ntpd is running.
+//! Applier: gathers facts about two side effects of letting the kernel expire VIPs.
+//!
+//! Former VIPs may still be blocked by our nftables rules (the fence). And the constant refreshing
+//! of a VIP's lifetime disturbs ntpd, if that is running.
 
 use super::host::processes;
 use crate::config::{Config, KernelLease};

@@ -132,8 +132,9 @@ fn daemon_has_port(daemons: &[u32], sockets: &[Socket], has_others: bool) -> Opt
     }
 }
 
-/// Determines whether the settings and the kernel allow a fast takeover from a dead leader. This
-/// only tests whether the nftables fence could be created.
+/// Determines whether the settings and the kernel allow a fast takeover from a dead leader.
+///
+/// The kernel must support our nftables rules (the fence). They are tested without being installed.
 fn takeover(config: &Config) -> Option<Takeover> {
     let is_for_replicas = config
         .follow

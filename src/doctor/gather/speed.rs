@@ -1,5 +1,5 @@
-//! Applier: measures the latency of the store request with which a leader confirms that it holds
-//! the lock.
+//! Applier: measures how quickly the store responds, for `doctor`. It times the same request that a
+//! leader sends to confirm that it still holds the lock.
 
 use std::time::Duration;
 

@@ -153,8 +153,8 @@ impl Source {
         if let Some(times) = documents::times(&config) {
             (cluster.settings, cluster.times) = (Settings::parse(&config), times);
         }
-        // Read the members in Patroni's `failsafe` key only while failsafe mode is on. Patroni
-        // leaves the outdated key in place when the mode is turned off.
+        // When failsafe mode is turned off, Patroni does not delete its `failsafe` key, and the
+        // member list in that key goes stale. So use the list only while the mode is on.
         let mut all = match cluster.settings.failsafe_mode {
             true => documents::failsafe(&failsafe),
             false => Members::new(),

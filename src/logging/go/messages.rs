@@ -23,8 +23,8 @@ pub(super) struct LogEvent {
     pub(super) level: Level,
     pub(super) message: String,
     pub(super) fields: Named,
-    /// The fields that were logged when this event's group started. They supply values that the Go
-    /// format needs, but that this event lacks.
+    /// The fields of the earlier `GROUP_STARTED` event for the same election group. To imitate the
+    /// log lines of the Go version of vip-elector, we need some values that only that event has.
     pub(super) beginning: Named,
 }
 

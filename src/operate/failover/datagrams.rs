@@ -9,7 +9,8 @@ use crate::peers::wire::group_id;
 use crate::peers::wire::inquiry::{Inquiry, LENGTH};
 use crate::vip::probing::datagram::{repeat, socket_for};
 
-/// Returns whether a daemon at `address` replies that it has been the leader of the group `key`.
+/// Asks the daemon at `address` whether it has led the group `key` at any time since it started.
+/// Returns true if it confirms that.
 pub(super) async fn has_led(address: SocketAddr, key: &str) -> io::Result<bool> {
     let inquiry = Inquiry {
         group: group_id(key),

@@ -105,7 +105,9 @@ pub(super) enum Refusal {
     NewVip(String),
 }
 
-/// Returns the safety wait that a group is in, or `None` if there is nothing for `failover` to end.
+/// Returns the delay that currently keeps the group's hosts from taking over, or `None` if there is
+/// none that `failover` could skip. Hosts delay a takeover while another machine may still have the
+/// VIP.
 ///
 /// `configured` lists the VIPs in the group's config file. `is_own` tests whether an IP address
 /// belongs to this host.
@@ -120,10 +122,10 @@ pub(super) fn wait(
         LockState::Held { value, .. } => return Err(Refusal::Held(one_line(value))),
         LockState::NotALock { .. } => return Err(Refusal::NotALock),
         LockState::Released { .. } => false,
-        // The lock is free, but the old leader may still have the VIP if it had voters (peers that
-        // extend its lease), so standbys wait. The voters are listed in a separate key that the
-        // lock refers to. That key alone causes the wait, because the daemons restore a lost
-        // reference.
+        // The lock is free. But if the old leader had voters (peers that extend its lease), it may
+        // still have the VIP, so the standbys wait. The voters are listed in a separate key, and
+        // the lock normally points to that key. Check for both, because the daemons restore a
+        // missing pointer as long as the key exists.
         LockState::Abandoned { .. } | LockState::Missing => {
             lock.list().is_some() || voters.is_some()
         }
@@ -132,9 +134,10 @@ pub(super) fn wait(
         .and_then(|daemon| daemon.occupied.as_ref())
         .filter(|_| !is_guarded)
     {
-        // The group's first election is blocked because another machine answers for the VIP. Return
-        // a wait with nothing to probe: a probe would only get the same answer and block the
-        // command, possibly forever if the answer comes from proxy ARP.
+        // The group's first election is blocked because another machine answers for the VIP. Leave
+        // `vips` and `daemons` empty, so that the command does not probe them before forcing the
+        // election. The same machine would answer again and block the command, possibly forever in
+        // the case of proxy ARP.
         return Ok(Some(Wait {
             index: lock.index(),
             occupied: Some(sentence(occupied)),
@@ -149,8 +152,9 @@ pub(super) fn wait(
     if let Some(leader) = leader.filter(|_| leader == followed) {
         return Err(Refusal::SessionlessLeader(one_line(leader)));
     }
-    // Check whether the local daemon reports that it is waiting for a lost leader. If the store was
-    // restored from a backup, the lock itself shows no trace of that leader.
+    // Ask the local daemon whether it is delaying a takeover because a vanished leader may still
+    // have the VIP. The lock alone may not show this: a store restored from a backup has no record
+    // of that leader.
     let waiting = daemon.filter(|daemon| daemon.unlisted_wait_left_ms.is_some());
     let leads_soon = daemon.is_some_and(|daemon| daemon.lock_delay_left_ms.is_some());
     if waiting.is_none() && (leads_soon || !is_guarded) {
@@ -161,9 +165,9 @@ pub(super) fn wait(
         return Err(Refusal::VipUnknown);
     }
     let mut processes = processes(voters.map_or(&[], |voters| &voters.hosts), leader);
-    // Exclude this host's own daemon from the probes for the old leader. A lock restored from a
-    // backup can name this host as leader, while its daemon is in fact waiting for a host that led
-    // after the backup was taken.
+    // The command refuses to proceed if the old leader's daemon still answers, so do not probe our
+    // own daemon while it is itself waiting to take over. It can be on the list after a store
+    // restore: the backup names this host as leader, although another host has led since.
     processes
         .retain(|(host, at)| !waiting.is_some_and(|own| own.value == *host && is_own(at.ip())));
     Ok(Some(Wait {
@@ -192,7 +196,8 @@ pub(super) fn new_vip_wait(read: &GroupRead, daemon: &GroupReport) -> Option<Wai
 }
 
 impl Wait {
-    /// Returns the claim that the operator confirms by forcing this wait to end.
+    /// Returns what the operator must confirm before this wait is skipped, for example that the old
+    /// leader is powered off.
     pub(super) fn claim(&self) -> OperatorClaim {
         match &self.occupied {
             Some(occupied) => OperatorClaim::Unused(occupied.clone()),

@@ -174,7 +174,8 @@ fn host_views(
     hosts
 }
 
-/// Sets the verdict of a view, and the remarks that follow from it.
+/// Stores `verdict`, the assessment of whether a failover would work, in `view`. Also rebuilds the
+/// lists of messages that are derived from it, `faults` and `remarks`.
 fn set_verdict(view: &mut GroupView, verdict: Verdict) {
     let known = verdict
         .reasons
@@ -276,8 +277,9 @@ fn view(
     data: &GroupData,
 ) -> HostView {
     let daemon = data.daemon.as_ref().filter(|_| here);
-    // Trust the local daemon if it reports a session. Sessions are matched to groups by name, so a
-    // session that several groups share is found in the store for only one of them.
+    // Several groups can share one session, but its name identifies only one of them. For the other
+    // groups, `part.sessions` is therefore empty. So also accept the local daemon's own report that
+    // it has a session.
     let has_session = !part.sessions.is_empty() || daemon.is_some_and(|own| own.session.is_some());
     let role = if leads {
         HostRole::Leader
@@ -296,8 +298,9 @@ fn view(
     let own_report = daemon.filter(|daemon| (daemon.role == Own::Leader) == leads);
     let since = match own_report {
         Some(daemon) => Some(daemon.since.clone()),
-        // Determine since when the host has led. Prefer the time that it recorded for this group,
-        // in its voter list. Its Consul service only has the time at which it first led any group.
+        // Find the time at which this host became leader. Prefer the timestamp in the group's voter
+        // list. The fallback, from the host's Consul service, is less exact: it is when the host
+        // first led any group.
         None if leads => active_voter_list(&data.lock, data)
             .and(data.led_since.clone())
             .or_else(|| part.leads_since.clone()),
@@ -352,9 +355,9 @@ fn health(
     let check = part.node.as_ref().and_then(|node| data.checks.get(node));
     match (check_id, check) {
         (Some(id), Some(Some(check))) if check.state == CheckState::Critical => {
-            // Work out since when the check has been critical, which Consul does not report. If the
-            // host has lost its session to the check, use the time that its daemon published with
-            // its reason for not leading.
+            // Consul does not report when a check turned critical. But a critical check ends the
+            // host's session, and its daemon then publishes why it cannot lead, with a timestamp.
+            // Use that timestamp if the session is gone.
             let word = part
                 .why_not_leading
                 .as_ref()
@@ -363,9 +366,9 @@ fn health(
             let state = format!("check {id} is critical{}", since.unwrap_or_default());
             return (false, with(&state, &check.output).into());
         }
-        // Consul did not return the health check for this host's node. Report that only for hosts
-        // that cannot lead. A leader or candidate must have the check, so there our token just
-        // cannot see it.
+        // Consul did not return the health check for this host's node. The check is either missing,
+        // or hidden from our ACL token. A leader or candidate could not have its role without the
+        // check, so report this only for other hosts.
         (Some(id), Some(None)) if matches!(role, HostRole::Standby | HostRole::Absent) => {
             return plain(
                 false,

@@ -2,11 +2,11 @@
 
 use vip_store::history::Move;
 
-/// Returns the recorded leader change `newest`, unless it is outdated because a different host
-/// leads now.
+/// Returns `newest`, the latest leader change in the history, if it is consistent with the current
+/// `leader`.
 ///
-/// The history lags until the new leader has updated it, and the Go version of vip-elector never
-/// updates it.
+/// The history can be outdated. A new leader updates it only after a delay, and the Go version of
+/// vip-elector never does.
 pub(crate) fn of(newest: Option<Move>, leader: Option<&str>) -> Option<Move> {
     newest.filter(|newest| leader.is_none_or(|leader| leader == newest.to))
 }

@@ -41,7 +41,8 @@ pub(crate) struct Succession {
 pub(crate) enum Removal {
     /// The leader has not been seen waiting for vip-manager, or no longer holds the lock.
     NotSeen,
-    /// The trigger key shows that the leader is stepping down, and waiting for vip-manager.
+    /// The old leader has begun to step down, but keeps the lock until vip-manager has removed the
+    /// VIP from its host.
     Awaited,
     /// The leader has restored its name in the trigger key, because vip-manager did not remove the
     /// VIP.
@@ -57,9 +58,12 @@ pub(crate) enum Successor {
     NoHost,
 }
 
-/// Which optional records the old leader wrote to the store: a list of its voters, and an entry in
-/// the history of moves. The new leader is expected to write the same kinds, which proves that it
-/// is alive.
+/// The records that a new leader is expected to write to the store after a handover.
+///
+/// A host can be handed the lock even if it has just died, so the command waits for one of these
+/// writes as a sign of life. Both records are optional, so a record is expected only if the old
+/// leader wrote it too. One lists the peers that extend the leader's lease (its voters). The other
+/// is an entry in the history of leader changes.
 #[derive(Clone, Copy, Debug, Default)]
 struct ActivityRecords {
     lists_voters: bool,
@@ -74,8 +78,8 @@ impl ActivityRecords {
         }
     }
 
-    /// Returns whether the lock holder has yet to show that it is active, by writing a voter list
-    /// or a history entry.
+    /// Returns true if the new lock holder has not yet written the expected voter list or history
+    /// entry. Until it does, there is no evidence that it is alive.
     fn are_missing(self, now: &GroupState) -> bool {
         let LockState::Held { value, list, .. } = &now.lock else {
             return false;
@@ -83,9 +87,10 @@ impl ActivityRecords {
         list.is_none()
             && match &now.entries.last_move {
                 Some(newest) if newest.to != *value => true,
-                // The newest history entry names the new lock holder. But if no entry named the old
-                // leader, this one may date from an earlier time that the same host led. In that
-                // case it proves nothing, so wait for the new holder to write its voter list.
+                // The latest history entry names the new holder, but it may be stale. Suppose that
+                // B led, then A led without writing an entry, and now B has the lock again: the
+                // entry is from B's first time. So if the old leader wrote no entry, wait for the
+                // voter list instead, provided that one is expected.
                 Some(_) => self.lists_voters && !self.records_move,
                 None => self.lists_voters,
             }
@@ -139,14 +144,16 @@ impl Succession {
             now.lock.holder().is_some(),
             self.activity_records.are_missing(now),
         );
-        // The new lock holder may be one that never writes a voter list or a history entry, our
-        // usual proof that it is alive. If the old leader had no voters either, accept the first
-        // new holder as long as it still has the lock.
+        // Normally the new leader proves that it is alive by writing a voter list or a history
+        // entry, but some hosts write neither. So if the old leader had no voter list either, count
+        // the first host that received the lock as the new leader, as long as it still holds the
+        // lock.
         let first = self.first_handover.as_ref().map(|(session, _)| session);
         let may_outlast = !self.activity_records.lists_voters && first == now.lock.holder();
         self.successor = match leader(&now.lock).map(one_line) {
-            // The lock names a successor, but it has shown no sign of life, or its session has
-            // already ended. A leader can outlive its session, but a new one is more likely to be
+            // The lock names a successor, but we cannot confirm that it leads. Either it has shown
+            // no sign of life, or its session has ended. A leader can keep the VIP without a
+            // session, but a host that loses its session right after a handover is more likely
             // dead.
             Some(host) if !is_held || lacks_sign && !may_outlast => Successor::Unconfirmed(host),
             Some(host) => Successor::Leads(host),
@@ -183,8 +190,10 @@ pub(crate) fn is_leader_or_candidate(host: &str, state: &GroupState) -> bool {
     leader(&state.lock) == Some(host) || candidates.any(|one| one.value == host)
 }
 
-/// Returns the leader that `lock` names. This includes a leader whose session has ended but which
-/// has a voter list, since its voters may still be extending its lease.
+/// Returns the name of the host that leads according to `lock`.
+///
+/// A host whose session has ended still counts if the lock has a voter list. The peers on that list
+/// can let the host keep the VIP without a session.
 fn leader(lock: &LockState) -> Option<&str> {
     match lock {
         LockState::Abandoned { value, .. } if value == VACANT => None,

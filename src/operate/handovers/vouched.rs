@@ -37,8 +37,11 @@ impl<S: Admin> Operator<'_, S> {
     }
 }
 
-/// Returns whether a group has no voters yet, although another host could be one. This also holds
-/// while no leader is visible, because the new leader may not have noticed its role yet.
+/// Returns whether a group has no voters (peers that extend the leader's lease), although it has a
+/// host that could become one.
+///
+/// The group need not show a leader. Right after a handover, the new leader may not have noticed
+/// its role yet.
 fn lacks_voters(view: &GroupView) -> bool {
     let vouches = |role| matches!(role, HostRole::Candidate | HostRole::Witness);
     let has_others = view.hosts.iter().any(|host| vouches(host.role));

@@ -1,4 +1,5 @@
-//! Applier: finds the daemons that run on this host, by their status sockets.
+//! Applier: finds the vip-elector daemons that are running on this host, by connecting to their
+//! Unix status sockets.
 
 use std::collections::BTreeSet;
 use std::fs;

@@ -126,7 +126,8 @@ impl Settings {
         Self::of_daemon(daemon, typed, &cli)
     }
 
-    /// Returns the settings of a command for a stopped daemon, whose command line has `flags`.
+    /// Returns the settings for a CLI command that targets a daemon which is not running. `flags`
+    /// are the flags that the daemon would be started with.
     pub(crate) fn of_stopped(mut cli: Cli, flags: Flags) -> Self {
         for name in [DCS_TYPE.name, TRIGGER_VALUE.name] {
             if cli.flags.get(name).is_none() {
@@ -155,12 +156,15 @@ impl Settings {
         Ok(Self { cli, daemon: None })
     }
 
-    /// Returns the settings of each local daemon that knows one of the groups or hosts named in
-    /// `cli`, or of all daemons if none is named. Each result keeps only the names that its daemon
-    /// knows.
+    /// Returns one `Settings` for each local daemon that the command applies to, on a host that
+    /// runs several daemons.
     ///
-    /// Returns an empty list if a flag selects the daemon or config file, or if fewer than two
-    /// daemons are running.
+    /// If `cli` names no groups or hosts, the command applies to all daemons. Otherwise it applies
+    /// to those that know at least one of the names, and each result keeps only the names that its
+    /// daemon knows.
+    ///
+    /// Returns an empty list if fewer than two daemons are running, or if a flag already selects
+    /// the daemon or config file.
     ///
     /// # Errors
     ///
@@ -214,8 +218,8 @@ impl Settings {
         all.collect()
     }
 
-    /// Returns the settings of every daemon that the command applies to, or the command's own
-    /// settings if it uses no daemon's.
+    /// Returns one `Settings` for each running daemon that the command applies to. If it applies to
+    /// no running daemon, returns a single item built from the command line and config files.
     ///
     /// # Errors
     ///

@@ -27,7 +27,8 @@ struct HostSummary<'a> {
     leads: usize,
     /// The number of groups in which the host could take over.
     ready: usize,
-    /// The number of groups in which the host is a witness.
+    /// The number of groups in which the host is a witness: it supports the leader, but never
+    /// leads.
     witness_groups: usize,
     here: bool,
     /// Whether the host is drained in any group.
@@ -206,9 +207,10 @@ fn problems<'a>(
                 Quoted(format!("{}: {}", host.host, host.health)),
             );
         }
-        // Report a host that is active in most groups but does not appear in this one, usually
-        // because its daemon has not loaded this group's config file. The session that a host's
-        // groups share does not reveal which groups it runs; only its per-group keys do.
+        // Report a host that takes part in most groups but is missing from this one. Usually its
+        // daemon has not loaded this group's config file. Having a session does not count as taking
+        // part, because one session serves all of a host's groups. Only the keys that the host
+        // writes for each group count.
         for host in expected.iter().filter(|host| group.host(host).is_none()) {
             let is_here = hosts.get(host).is_some_and(|host| host.here);
             let why = match is_here && has_daemon {

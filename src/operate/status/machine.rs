@@ -29,8 +29,8 @@ const UNDO_INSTRUCTIONS: &str = "
   stays off, the hosts may wait 10 minutes; status shows how to skip that wait.
 ";
 
-/// Adds this machine's local faults and any manually assigned VIPs to the group's verdict in
-/// `view`.
+/// Adds what only this machine can know to the failover assessment in `view`: the local etcd
+/// `problems`, and a warning if an operator has added a VIP here manually.
 pub(super) async fn amend(view: &mut GroupView, config: &Config, problems: &[EtcdProblem]) {
     let is_store_unreachable = view.lock == Lock::Unknown;
     let mut problems = problems.to_vec();
@@ -80,14 +80,15 @@ pub(super) async fn manual_vip_instructions(
         .iter()
         .find(|group| group.name() == view.group && !group.vips.is_empty())?;
     let serves = !manual_vips(view).await.is_empty();
-    // Show the instructions only if the VIP was already added manually, or if this may be the last
-    // host and no machine answers for the VIP. Send our own probes, because a daemon that reaches
-    // no neighbour cannot report that.
+    // Explain how to add or remove the VIP manually in only two cases. Either an operator has
+    // already added it, or all other hosts may be down and no machine answers for the VIP. Probe
+    // the VIP ourselves, because a daemon that reaches no other machine cannot tell whether the VIP
+    // is free.
     if !(serves || may_be_last(view, config) && is_unanswered(&group.vips).await) {
         return None;
     }
-    // Drop the warning that this host may be cut off from the network. The instructions printed
-    // below already warn about a broken cable or switch port.
+    // The instructions for adding the VIP manually already warn about a broken cable or switch
+    // port. So drop the separate warning that this host may be cut off from the network.
     view.verdict
         .reasons
         .retain(|reason| !reason.is(Kind::CutOff));

@@ -36,7 +36,8 @@ pub(crate) struct StatusReader<'a> {
     source: Source<'a>,
     /// The names of the groups or leaders to show; empty for all groups.
     names: &'a [String],
-    /// Whether the text output omits a refused reload, because the config errors are already shown.
+    /// Whether to hide the message that the daemon's last reload failed. It is hidden from the text
+    /// output when the same config errors are already shown.
     omits_refused_reload: bool,
     /// The runtime that keeps the store connections open between reads.
     pub(super) runtime: ManuallyDrop<Runtime>,
@@ -75,7 +76,8 @@ pub(super) struct Reading {
     pub(super) drains: HostDrains,
     pub(super) wording: &'static Wording,
     pub(super) is_follower: bool,
-    /// Whether the operator named a host, so that `groups` holds the groups led by that host.
+    /// Whether the command's argument was a host name, as in `status HOST`. If so, `groups`
+    /// contains the groups that this host leads.
     pub(super) is_of_host: bool,
     /// Whether each group has a leader, and none is down.
     pub(super) is_ok: bool,
@@ -120,8 +122,8 @@ impl<'a> StatusReader<'a> {
         Ok(reader.omitting_refused_reload(true))
     }
 
-    /// Sets whether the text output omits the daemon's refused reload, which would repeat config
-    /// errors that are shown elsewhere.
+    /// Sets whether the text output hides the message that the daemon's last reload failed. Hide it
+    /// if the same config errors are already shown elsewhere.
     pub(crate) const fn omitting_refused_reload(mut self, omits: bool) -> Self {
         self.omits_refused_reload = omits;
         self
@@ -200,9 +202,10 @@ impl<'a> StatusReader<'a> {
                 daemon.refused_reload = None;
             }
         }
-        // Check for failed groups before filtering by name. In Patroni mode, or if the config file
-        // is unreadable, the leader may be unknown. `status HOST` then matches no group, but must
-        // still exit with 1.
+        // Look for failed groups now, because the filter by name below may remove them. For
+        // example, `status HOST` keeps only the groups that HOST leads, so it drops a group whose
+        // leader is unknown. The exit status must still be 1. This can happen in Patroni mode, or
+        // if the config file is unreadable.
         let has_single_verdict = is_follower || unreadable_configuration.is_some();
         let is_served = if is_follower { follows } else { leads };
         let has_hidden_failure = has_single_verdict && !groups.iter().all(is_served);

@@ -18,9 +18,11 @@ use crate::status::Role;
 use crate::status::reported::{Reported, Statement};
 
 impl<S: Admin> Operator<'_, S> {
-    /// Prepares the host `to` to take the VIPs over from another program on that host, such as
-    /// keepalived. Waits until its daemon is ready to add them as soon as that program removes
-    /// them. Returns `false`, without writing anything, if no other program holds a VIP on `to`.
+    /// Prepares the host `to` to take over VIPs that another program, such as keepalived, holds on
+    /// the same host.
+    ///
+    /// Waits until the daemon on `to` is ready to add each VIP the moment it is removed. Returns
+    /// `false`, without writing anything, if no other program holds a VIP on `to`.
     pub(crate) async fn inherit(&self, groups: &[Arc<Group>], to: &str) -> Result<bool, Error> {
         let groups = self.held_by_another_program(groups, to).await?;
         if groups.is_empty() {
@@ -73,8 +75,10 @@ impl<S: Admin> Operator<'_, S> {
         Ok(held.map(|(group, _)| Arc::clone(group)).collect())
     }
 
-    /// Writes a switchover request for `to`, and returns its store index. An earlier request for
-    /// another host is deleted first, because there is no leader to consume it.
+    /// Writes a switchover request for the host `to`, and returns its index in the store.
+    ///
+    /// A group can have only one request at a time, and normally the leader deletes it. This group
+    /// has no leader yet, so a leftover request for another host is deleted here first.
     async fn name_first_leader(&self, group: &Group, to: &str) -> Result<u64, Error> {
         let (store, name) = (self.store(), group.name());
         let entries = wait::read(async || store.read_entries(name, REQUEST_TIMEOUT).await);

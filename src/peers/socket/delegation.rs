@@ -28,9 +28,11 @@ impl Delegation {
         self.is_delegated
     }
 
-    /// Called for each heartbeat from the leader. Returns true if the group has left the replying
-    /// to the socket, and so need not be woken. In that case, the reply is recorded, unless
-    /// `request_id` is 0, which means that the heartbeat requests none.
+    /// Handles a heartbeat from the leader. Returns true if the socket replies to heartbeats for
+    /// this group, so that the group's task need not be woken.
+    ///
+    /// If so, also records that this heartbeat was answered. A `request_id` of 0 means that the
+    /// leader wants no reply, so nothing is recorded.
     pub(super) const fn answer(&mut self, request_id: u64, came_at: Timestamp) -> bool {
         if self.is_delegated && request_id != 0 {
             self.is_used = true;

@@ -1,4 +1,5 @@
-//! A group's access to the other hosts, and what it shares with the other groups of the process.
+//! Each group's handle to the process's shared UDP socket, for exchanging datagrams with other
+//! hosts. Identical heartbeats and queries from several groups are sent only once.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
@@ -32,7 +33,8 @@ const MAX_QUERIES: usize = 2 * GroupRead::MAX_CANDIDATES;
 pub struct Inbox {
     pub(super) socket: PeerSocket,
     pub(super) inside: Arc<InboxState>,
-    /// Distinguishes this inbox from the others with the same secret.
+    /// A serial number that identifies this inbox among those of all groups that share one signing
+    /// secret.
     pub(super) number: u64,
     pub(super) audiences: Arc<Mutex<Audiences<Weak<InboxState>>>>,
     pub(super) listens_to: Option<SessionId>,
@@ -152,8 +154,9 @@ impl Inbox {
         }
     }
 
-    /// Tells a peer that has asked when this host last heard the leader. Does nothing if another
-    /// group of this process has already answered the same query.
+    /// Sends the reply to a peer's `LeaderQuery`, which asks how long ago this host received the
+    /// leader's last heartbeat. Does nothing if another group in this process has already replied
+    /// to that query.
     fn answer(&self, contact: &Contact, request: u64, answer: &Datagram) {
         let route = (contact.address, contact.secret, answer.leader.clone());
         let one = (route, request);
@@ -199,16 +202,18 @@ impl Inbox {
             }
         }
         let route = (contact.address, contact.secret, datagram.from.clone());
-        // The socket repeats this heartbeat until this time, which must cover the gap until the
-        // group sends its next one. In a process with many groups, that gap is longer.
+        // The socket's task resends this heartbeat every `interval`, so that the group does not
+        // have to. `until` is when it stops, and must be later than the group's next heartbeat. In
+        // a process with many groups, each group sends less often, so `until` is later.
         let until = match self.inside.is_prompt {
             true => now + interval * PROMPT_REPEATS,
             false => now + interval + (LONGEST_SPARSE_BEAT * 2).max(interval),
         };
         let mut repeats = lock(&self.socket.repeats);
-        // All groups of a session share one repeated heartbeat per peer. A group whose lease has
-        // expired requests no reply. Do not let its heartbeat replace one that does, because the
-        // other groups need the replies to extend their leases.
+        // All groups of a session share one periodic heartbeat per peer. A heartbeat normally asks
+        // for a reply, which extends the leader's lease. A group whose lease has expired sends
+        // heartbeats that do not ask. Ignore those while the shared heartbeat asks for replies,
+        // because the other groups still need them.
         let should_query = |incoming: &Datagram| {
             matches!(
                 incoming.message,
@@ -236,7 +241,8 @@ impl Inbox {
         });
         repeat.until = repeat.until.max(until);
         repeat.update(now, datagram.clone());
-        // Another group may have sent the same a moment ago.
+        // Skip sending if this peer got a heartbeat within the last half interval, for example for
+        // another election group in this process.
         if first || now.since(repeat.sent_at) >= interval / 2 {
             repeat.sent_at = now;
             self.socket.send_datagram(contact, &repeat.datagram);
@@ -282,9 +288,9 @@ impl Inbox {
     pub fn reports_silence_of(&self, leader: &SessionId) -> bool {
         let sleeps = !self.inside.is_prompt || lock(&self.inside.delegation).is_delegated();
         let beats = lock(&self.heartbeats);
-        // Leave the monitoring to the group if the leader's heartbeats request no reply. Such a
-        // leader's lease may have expired, so it may need replacing although its heartbeats still
-        // arrive.
+        // A leader whose lease has expired keeps sending heartbeats, but stops asking for replies.
+        // The group may have to replace such a leader. The socket only detects missing heartbeats,
+        // so in this case the group must use its own timer.
         let counts = |beat: &LatestHeartbeat| {
             let message = beat.received.datagram.message;
             !self.inside.is_prompt
@@ -307,7 +313,8 @@ impl Inbox {
         lock(&self.socket.reading).has_gone_on_since(then, clock::now())
     }
 
-    /// Returns the newest heartbeat of this leader, if the group was not woken for it.
+    /// Returns the newest heartbeat from `leader`, if this group has not seen it yet. To save CPU
+    /// time, the socket stores some heartbeats without waking the group's task.
     pub fn unheard(&mut self, leader: &SessionId) -> Option<Received> {
         self.take_heartbeat(leader, true)
     }

@@ -42,7 +42,8 @@ pub(super) struct SharedInboxes {
     /// The inboxes by group ID and inbox number. The number is needed because a restarting group
     /// may open a new inbox before the old one is dropped.
     inboxes: BTreeMap<(GroupId, u64), Weak<InboxState>>,
-    /// Whether any inbox was ever added whose group is woken for every heartbeat.
+    /// Whether some group here wants to be woken for every heartbeat. It stays true after that
+    /// group's inbox is dropped.
     has_prompt: bool,
     /// How many inboxes were ever added.
     added: u64,
@@ -125,8 +126,11 @@ impl SharedInboxes {
         asleep
     }
 
-    /// Puts a datagram into the inboxes that it is for, unless it is a heartbeat that the groups share. Returns how
-    /// many older ones were dropped to make room.
+    /// Delivers a received datagram to the inboxes of the groups that it concerns. Returns how many
+    /// queued datagrams were dropped because an inbox was full.
+    ///
+    /// If the groups share one stream of heartbeats, this ignores heartbeats, which are stored
+    /// separately.
     pub(super) fn put(&self, received: &Received) -> u64 {
         let put = |inside: Arc<InboxState>| inside.put(received.clone());
         if self.interval.is_none() {
@@ -134,8 +138,9 @@ impl SharedInboxes {
         }
         match received.datagram.message {
             Message::Heartbeat { .. } => 0,
-            // The query is about a leader whose heartbeats no group here listens to. So that leader
-            // is this process itself, and the sender is a standby that cannot reach its VIP.
+            // A peer asks about a leader, and no group here is a standby of that leader. So the
+            // leader must be this process. Standbys send this query to the leader when they cannot
+            // reach its VIP.
             Message::LeaderQuery
                 if self
                     .listening_to(&received.datagram.leader)
@@ -201,8 +206,8 @@ impl SharedInboxes {
         self.added
     }
 
-    /// Notifies the groups of each leader whose heartbeats are overdue. Returns the next deadline,
-    /// or `None` if no heartbeats are expected.
+    /// Checks each leader for overdue heartbeats, and wakes the local groups that are standbys of
+    /// such a leader. Returns the time of the next check, or `None` if no heartbeats are expected.
     pub(super) fn check_heartbeat_timeouts(&self, now: Timestamp) -> Option<Timestamp> {
         let interval = self.interval?;
         let mut next = None;
@@ -231,8 +236,9 @@ impl SharedInboxes {
         next
     }
 
-    /// Stores a leader's newest heartbeat. Returns whether all of its groups should be woken, or
-    /// `None` for a duplicate or older heartbeat.
+    /// Stores a heartbeat as the newest from its leader. Returns whether to wake all local groups
+    /// that are standbys of that leader, so that they process it. Returns `None` if it is a
+    /// duplicate or out of order.
     fn beat(&mut self, received: Received) -> Option<bool> {
         let (now, incoming) = (received.at, &received.datagram);
         let Message::Heartbeat {
@@ -264,8 +270,9 @@ impl SharedInboxes {
         }
         beat.received = received;
         beat.is_missed = false;
-        // Wake all groups at most twice per heartbeat timeout, and only if the heartbeat requests a
-        // reply. A group that is not woken fetches the newest heartbeat before it times out.
+        // Waking every group for every heartbeat would be too expensive. So wake them only if the
+        // leader asks for a reply, and at most twice per heartbeat timeout. A sleeping group will
+        // not wrongly declare the leader dead, because it first fetches the newest heartbeat.
         let wakes = question > 0 && now.since(beat.woken_at) >= patience / 2;
         if wakes {
             beat.woken_at = now;
@@ -302,9 +309,11 @@ impl InboxState {
         u64::from(full)
     }
 
-    /// Passes a peer's report that it last heard a leader `ago` to this group, if the group's last
-    /// query was about that leader. One reply thus serves all groups that asked. Returns how many
-    /// older datagrams were dropped to make room.
+    /// Delivers a peer's `LeaderHeard` reply to this group, if the group's last query was about the
+    /// same leader. `ago` is the time since the peer last heard from that leader.
+    ///
+    /// One reply can thus serve all groups that asked. Returns how many queued datagrams were
+    /// dropped because the inbox was full.
     pub(super) fn answer(&self, received: &Received, ago: Duration) -> u64 {
         let last_query = lock(&self.last_query).clone();
         let Some((_, question)) =

@@ -52,7 +52,9 @@ impl Listeners {
         inside.hosts.insert((contact.address, contact.secret), now);
     }
 
-    /// Replaces all hosts, for a sender that keeps track of them itself.
+    /// Sets the hosts that receive this host's lists of client connections, discarding the previous
+    /// set. This is for callers that track their peers themselves, rather than through
+    /// `record_heartbeat`.
     pub(crate) fn replace(
         &self,
         now: Timestamp,
@@ -67,8 +69,8 @@ impl Listeners {
         };
     }
 
-    /// Returns the last session that led here, and the hosts that have recently received its
-    /// heartbeats.
+    /// Returns the session with which this host was last the leader, and the hosts to which it has
+    /// recently sent heartbeats. Returns `None` if there are no such hosts.
     pub(crate) fn now(&self, now: Timestamp) -> Option<(SessionId, Vec<Contact>)> {
         let mut inside = lock(&self.inside);
         inside.hosts.retain(|_, at| now.since(*at) < RETENTION);

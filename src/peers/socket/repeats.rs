@@ -21,17 +21,18 @@ pub(super) struct Repeat {
     pub(super) interval: Duration,
     pub(super) sent_at: Timestamp,
     pub(super) until: Timestamp,
-    /// Several groups share this heartbeat, which carries the shortest heartbeat timeout that any
-    /// of them has asked for. Until this time, a group that asks for a longer one cannot raise it.
+    /// The time until which the heartbeat timeout in `datagram` may not be increased. Several
+    /// groups share this heartbeat, and it must carry the shortest timeout that any of them needs.
     pub(super) timeout_kept_until: Timestamp,
 }
 
 impl Repeat {
-    /// Replaces the repeated heartbeat with `datagram`, but keeps the shortest heartbeat timeout
-    /// that any group has recently sent.
+    /// Replaces the periodically sent heartbeat with `datagram`, but keeps the shortest heartbeat
+    /// timeout that any group has recently sent.
     ///
-    /// A peer that is shutting down relies on this. A short timeout tells it that some group here
-    /// still has a short lease, and so still needs its replies.
+    /// A peer that wants to shut down keeps replying while the timeout is short, because a leader
+    /// with a short lease depends on its replies. If one group could raise the shared timeout, the
+    /// peer would stop while another group still needs it.
     pub(super) fn update(&mut self, now: Timestamp, mut datagram: Datagram) {
         let message = (self.datagram.message, &mut datagram.message);
         if let (

@@ -29,8 +29,9 @@ const ACCEPTED: Duration = Duration::from_secs(60);
 /// How long to wait for other groups with the same secret, so that they reply in one datagram.
 const GATHER: Duration = Duration::from_millis(3);
 
-/// The key for batching heartbeat replies: the leader's address, the heartbeat's request ID, and
-/// whether the groups reply to every heartbeat.
+/// Identifies a batch of heartbeat replies that can share one datagram, as
+/// `(leader's address, request ID, is_prompt)`. `is_prompt` tells the leader that it can expect a
+/// reply to every heartbeat. A datagram has only one such flag, so its groups must agree on it.
 type Occasion = (SocketAddr, u64, bool);
 
 /// The socket's state for requesting heartbeat replies from voters, and for sending its own.
@@ -142,7 +143,8 @@ pub(super) fn deliver(inboxes: &SharedInboxes, by: Secret, vouch_reply: &Vouch) 
             *newest = answer;
         }
         drop(vouches);
-        // Groups that are not woken process the reply when they send their next heartbeat.
+        // Wake the group's task only if it has asked for that. Otherwise it picks up this reply
+        // when it sends its next heartbeat.
         if inside.is_woken_by_answers {
             inside.wakeup.notify_one();
         }
@@ -161,8 +163,9 @@ impl PeerSocket {
         Arc::clone(&self.vouching.hosts_raft_leader)
     }
 
-    /// Replies to a heartbeat on behalf of `groups`. Each group's flag is whether it replies to
-    /// every heartbeat.
+    /// Sends the reply to a heartbeat for several groups, without waking their tasks. Each item of
+    /// `groups` is `(group, is_prompt)`, where `is_prompt` means that the group replies to every
+    /// heartbeat, not just to some.
     pub(super) fn vouch_by_proxy(
         &self,
         key: &Key,
@@ -203,9 +206,11 @@ impl PeerSocket {
 }
 
 impl Inbox {
-    /// Lets the socket reply to the leader's heartbeats on the group's behalf. The group is not
-    /// woken for heartbeats until it calls [`revoke_delegation`](Self::revoke_delegation). This has
-    /// no effect on a group that does not share its secret.
+    /// Makes the socket's task reply to the leader's heartbeats for this group. The group's task is
+    /// then not woken for heartbeats until it calls [`revoke_delegation`](Self::revoke_delegation).
+    ///
+    /// This only has an effect if the group shares its heartbeats with other groups in this
+    /// process.
     pub fn delegate_vouching(&self) {
         lock(&self.inside.delegation).delegate();
     }
@@ -223,8 +228,8 @@ impl Inbox {
         lock(&self.inside.delegation).answered_at()
     }
 
-    /// Marks this group as about to stop. Every later heartbeat reply ([`vouch`](Self::vouch)) then
-    /// warns the leader not to count on a reply to each heartbeat.
+    /// Marks this group as about to stop. From now on, its heartbeat replies
+    /// ([`vouch`](Self::vouch)) warn the leader that further heartbeats may go unanswered.
     pub(crate) const fn announce_stop(&mut self) {
         self.is_leaving = true;
     }

@@ -72,8 +72,11 @@ pub struct Part {
     runs: Box<[u8]>,
 }
 
-/// Writes a list, which is shortest if the connections are sorted. Returns `None` if the session is
-/// not a UUID in lower case, or if there are many more connections than [`MAX_CONNECTIONS`].
+/// Encodes a list of client connections as one or more datagrams. Sort the connections first for
+/// the most compact encoding.
+///
+/// Returns `None` if the sender's session ID is not a lower-case UUID, or if the list needs more
+/// than 65,535 datagrams. [`MAX_CONNECTIONS`] is not enforced here, but is far below that limit.
 pub fn write(head: &Head, connections: &[Connection]) -> Option<Vec<UnsignedPart>> {
     let session = uuid::parse(head.from.as_str())?;
     let begin = |letters: &mut Vec<Vec<u8>>| {
@@ -191,7 +194,8 @@ impl Part {
     }
 }
 
-/// An iterator that decodes the connections in a part, and stops at truncated data.
+/// An iterator that decodes the client connections in one datagram of a connection list. It stops
+/// early if the data is truncated.
 struct Runs<'a> {
     address: IpAddr,
     rest: &'a [u8],
