@@ -125,8 +125,9 @@ pub struct GroupReport {
     pub voters: Option<Vec<String>>,
     /// Why this leader has no voters, the hosts that would extend its lease during a store outage.
     pub no_voters: Option<String>,
-    /// The hosts with which heartbeats are failing. A leader lists the candidates that do not
-    /// reply. A standby lists the leader if it receives no heartbeats.
+    /// The names of the hosts with which this host cannot exchange heartbeats. On the leader, these
+    /// are the candidates that do not reply. On a standby, this is the leader if its heartbeats do
+    /// not arrive.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub silent_hosts: Vec<String>,
     /// Since when this leader has relied on its voters alone to extend its lease, because the store

@@ -139,8 +139,11 @@ pub(crate) const ETCD: Wording = Wording {
     },
 };
 
-/// The wording for the private etcd of `init` and `join`, if an operator has changed its raft
-/// timers. It avoids suggesting etcdctl, which would connect to a different etcd by default.
+/// The message texts for the etcd cluster that `init` and `join` set up. They do not suggest
+/// etcdctl, which would connect to a different etcd by default.
+///
+/// This variant is used if an operator has changed that cluster's raft timers, so it keeps the
+/// generic timing estimates for etcd.
 pub(crate) const RETIMED_PRIVATE_ETCD: Wording = Wording {
     is_private: true,
     start_server: "run `sudo vip-elector doctor` there",

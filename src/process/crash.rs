@@ -1,4 +1,5 @@
-//! Applier: defines what happens on a panic: the process ends, and no secret is printed.
+//! Applier: installs a panic hook that aborts the whole process and keeps secrets out of the panic
+//! message.
 
 use std::any::Any;
 use std::io::{self, Write};

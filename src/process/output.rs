@@ -18,8 +18,10 @@ const QUOTED: usize = 160;
 /// The length at which a line is cut, in bytes.
 const LONGEST_LINE: usize = 1000;
 
-/// The size of one read, in bytes; and how many reads follow the end of the command, because other
-/// processes may still be writing.
+/// A command's output is read in chunks of `CHUNK` bytes.
+///
+/// Once the command has exited, at most `LAST_CHUNKS` more chunks are read. Without that limit, a
+/// background process that has inherited the pipe could keep us reading forever.
 const CHUNK: usize = 4096;
 const LAST_CHUNKS: usize = 32;
 

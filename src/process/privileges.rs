@@ -143,9 +143,9 @@ pub(crate) fn reads_all_files(pid: u32) -> bool {
 
 /// Returns whether a process has `CAP_NET_ADMIN`.
 ///
-/// This uses capget(2), because `ProtectProc=invisible` hides other users' processes in `/proc`.
-/// Capabilities in a user namespace of the process's own do not apply, but that can be detected
-/// only if `/proc` shows the process.
+/// This uses capget(2), because `ProtectProc=invisible` hides other users' processes in `/proc`. If
+/// the process is in a different user namespace, its capabilities mean nothing in ours, so the
+/// result is false. The namespace can be checked only if the process is visible in `/proc`.
 pub(crate) fn has_net_admin(pid: i32) -> bool {
     let uid_map = |process: &str| fs::read(format!("/proc/{process}/uid_map")).ok();
     let maps = uid_map("self").zip(uid_map(&pid.to_string()));

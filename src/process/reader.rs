@@ -1,5 +1,7 @@
-//! Applier: a thread that keeps `CAP_DAC_READ_SEARCH`, to read other users' files after the rest of
-//! the process has dropped it.
+//! Applier: runs a dedicated thread for reading files that belong to other users.
+//!
+//! This thread keeps the capability `CAP_DAC_READ_SEARCH` after the rest of the process has dropped
+//! it.
 
 use std::io;
 use std::path::Path;

@@ -23,9 +23,10 @@ const VARIABLE: &str = "_0";
 pub(super) fn pass(shell: &mut Command, command: &str) {
     shell.arg("-c");
     if is_one_program(command) && replaces_itself(Path::new(shell.get_program())) {
-        // Pass a simple command directly. This shell replaces itself with the program, so no shell
-        // process remains whose command line `pgrep -f` could match. With `eval`, the shell would
-        // remain, and the program would not lead its process group.
+        // The command is a single program, which the shell will `exec`. It can safely go on the
+        // shell's command line, since no shell process remains for `pgrep -f` to match. Avoid the
+        // `eval` of the other branch here: it would keep the shell alive, and the program would not
+        // be the leader of its process group.
         shell.arg(command);
     } else {
         shell.arg(format!("eval \"unset {VARIABLE}; ${VARIABLE}\""));

@@ -168,9 +168,10 @@ pub(crate) struct SessionWriter {
     pub disk: Disk,
 }
 
-/// Records sessions on disk, or does nothing if this is `None`. A process that does not hold the
-/// group's file lock uses `None`. Otherwise a second process could read the record, and take over a
-/// session that is still in use.
+/// `Some` saves the current store session to disk; `None` saves nothing.
+///
+/// A daemon that does not hold the group's file lock must use `None`. If it saved its session, a
+/// second daemon could read the file and take over the session while it is still in use.
 impl driver::SessionRecorder for Option<SessionWriter> {
     fn remember(
         &mut self,

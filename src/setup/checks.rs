@@ -254,9 +254,9 @@ fn missing_units(group: &Group) -> impl Iterator<Item = String> {
 
 /// Returns the groups whose VIPs keepalived currently holds on this host.
 ///
-/// If keepalived is configured for a VIP here but does not hold it, this adds an entry to
-/// `problems` instead. When keepalived's master stops, both this backup and vip-elector's new
-/// leader would add the VIP.
+/// If keepalived is only a backup for a VIP here, an error is added to `problems` instead.
+/// Migrating would be unsafe: when the keepalived master stops, this backup and vip-elector's new
+/// leader would both add the VIP.
 pub(super) async fn keepalived<'a>(
     join: &JoinFile,
     groups: impl Iterator<Item = &'a Group>,

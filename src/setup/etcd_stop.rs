@@ -21,7 +21,9 @@ use super::{files, print_line, system};
 use crate::config::Group;
 use crate::daemon::store;
 
-/// The longest time for which stopping etcd waits for a group's leader to acknowledge the warning.
+/// Before the local etcd member stops, each group's leader is warned that etcd will lose its
+/// quorum. This is how long the stop may be delayed until the leader acknowledges.
+///
 /// The leader needs 2 s to notice that its last peer no longer answers heartbeats, and up to 1 s to
 /// record that in etcd.
 const WAIT_LIMIT: Duration = Duration::from_secs(8);

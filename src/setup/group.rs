@@ -36,8 +36,8 @@ pub(super) struct Group {
     pub(super) ip: String,
     /// The VIP's interface. If `None`, `join` selects the interface whose subnet contains the VIP.
     pub(super) interface: Option<String>,
-    /// The group's UDP heartbeat port. It is 0 until [`assign_ports`] assigns one, also when read
-    /// from a file written by 0.5 or earlier.
+    /// The UDP port for the group's heartbeats, or 0 if [`assign_ports`] has not chosen one yet.
+    /// Files written by version 0.5 or earlier lack this field, so it is 0 for them too.
     #[serde(default)]
     pub(super) port: u16,
     /// The options under `vip-elector:`, except for `manage-vip`, `peer-listen` and the store's

@@ -117,9 +117,9 @@ pub(super) async fn run(file: &Path, flags: &Join) -> anyhow::Result<()> {
 /// Marks the removed VIPs as removed in etcd, so that a host with an outdated config file does not
 /// add them again.
 ///
-/// A failure is normally only a warning, because etcd may lack a quorum until the next machine
-/// joins. It is an error if a group that is about to start reuses the name of a removed group,
-/// whose old keys it would find in etcd.
+/// A failed write is normally only a warning, because etcd may lack a quorum until the next machine
+/// joins. The exception is when `join` is about to start a new group that has the same name as a
+/// removed one. The new group would find the old group's keys in etcd, so the failure is an error.
 async fn write_tombstones(
     join: &JoinFile,
     etcd: &Etcd<'_>,
@@ -127,8 +127,9 @@ async fn write_tombstones(
     pending: &Pending<'_>,
     is_first_time: bool,
 ) -> anyhow::Result<()> {
-    // Do not mark VIPs as removed from a witness. A witness never holds a VIP and skips the checks
-    // of new ones, so `join` may still reject the same changes on the other hosts.
+    // If this machine is a witness, leave the write to the other hosts. A witness never holds a
+    // VIP, so `join` has not checked the new VIPs here. It may still reject the same changes when
+    // it runs on the other hosts.
     if join.machine.is_witness {
         return Ok(());
     }
@@ -180,8 +181,11 @@ fn is_existing_local_file(path: &str, groups: &[Group]) -> bool {
     groups.iter().any(|group| files::local(&group.name) == path) && Path::new(path).exists()
 }
 
-/// Returns the files still missing for a group whose shared config file the operator has already
-/// copied here: a local override with an imported priority, or a systemd drop-in.
+/// Returns the host-specific files that still need to be installed for the group `name`, after the
+/// operator has copied its shared config file to this machine.
+///
+/// These can be a systemd drop-in, and a config file with this host's own settings, such as the
+/// priority imported from keepalived.
 fn missing_companion_files(join: &JoinFile, flags: &Join, name: &str) -> Vec<files::File> {
     let Some(mut group) = join
         .machine

@@ -106,8 +106,11 @@ fn inspect(line: &Directive, words: &[String]) {
     }
 }
 
-/// The fuzzing entry point: imports `bytes` and returns each group's config file, the first one
-/// with the notes. It never accesses the disk, so `include` is rejected.
+/// The fuzzing entry point. Converts `bytes`, the content of a `keepalived.conf`, and returns the
+/// text of one config file per group.
+///
+/// The importer's notes appear only in the first file. `include` is rejected, because this function
+/// never accesses the disk.
 pub fn import_bytes(bytes: &[u8]) -> Result<Vec<String>, String> {
     let path = Path::new("keepalived.conf");
     let root =

@@ -1,5 +1,8 @@
-//! Applier: the `leave` command, which undoes `join` on this machine. If the machine runs an etcd
-//! member, the others then see it as dead; a host without a member is retired from its groups.
+//! Applier: implements the `leave` command, which undoes `join` on this machine.
+//!
+//! If this machine runs an etcd member, it afterwards looks like a dead machine to the others. If
+//! it runs no etcd member, it is also removed from its groups' lists of hosts, as by
+//! `vip-elector retire`.
 
 use std::path::Path;
 use std::time::Duration;

@@ -53,8 +53,14 @@ pub(super) async fn wait_for_standby(
     Ok(())
 }
 
-/// Waits until one of `standbys` has found the VIP unused, and returns `true`. At the timeout,
-/// fails if a standby is still probing, and otherwise returns `false`.
+/// Waits until one of `standbys` has confirmed that no other machine uses the new VIP `address`.
+///
+/// Returns `true` once a standby has confirmed that. Returns `false` if the wait times out and no
+/// standby is checking the VIP.
+///
+/// # Errors
+///
+/// If the wait times out while a standby is still checking the VIP.
 async fn until_free(
     etcd: &Etcd<'_>,
     group: &str,

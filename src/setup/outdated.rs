@@ -20,8 +20,9 @@ use crate::status::mistakes::list;
 pub(super) enum Outdated {
     /// `join` neither starts the group nor installs its config file. Contains the reason.
     Skipped(String),
-    /// `join` installs the group's config file for the operator to edit, but does not start the
-    /// group. There may be no shared config file that the operator could copy instead.
+    /// `join` installs the group's config file but does not start the group, so that the operator
+    /// can first correct the VIPs in that file. Used if the site may have no shared config file
+    /// that could be copied from another host. Contains the reason.
     NeedsEdits(String),
 }
 
@@ -53,8 +54,10 @@ pub(super) async fn find(
     if etcd.served().await.is_empty() {
         return found;
     }
-    // Do not check a group if only this machine's predecessor of the same name had changed its
-    // VIPs. `join` is about to undo those changes in etcd, so the group is not outdated.
+    // This machine may replace an earlier one of the same name. If only that earlier machine had
+    // applied a change to a group's VIPs, `join` is about to undo the change in etcd. Skip such
+    // groups, since comparing them with etcd now would wrongly suggest that the `.join` file is out
+    // of date.
     let progress = Progress::read(join, etcd).await;
     missing.retain(|group| {
         progress
@@ -104,8 +107,9 @@ fn in_store(
     keys: &GroupKeys,
     progress: &Progress<'_>,
 ) -> Option<Outdated> {
-    // Differences caused by `init --update` do not make a group outdated; `join` checks those
-    // changes and writes their tombstones elsewhere.
+    // The VIPs in the `.join` file may differ from those in etcd on purpose, because the operator
+    // has changed them with `init --update`. That does not mean that the file is out of date. Other
+    // steps of `join` validate these changes, and mark the old VIPs as removed.
     let changes = (0..)
         .zip(&join.site.changes)
         .filter(|(_, change)| change.group == group.name);
@@ -130,17 +134,18 @@ fn in_store(
                 && progress.is_behind(host, position)
         })
     });
-    // If the group's name is being reused, ignore the last leader's VIPs, which belonged to the
-    // removed group.
+    // Collect the VIPs that the other hosts have published in etcd. If an earlier group of the same
+    // name was removed, leave out those of the last leader: they belong to that earlier group.
     let mut theirs = keys.named_addresses(tombstones::last_removal(join, &group.name).is_none());
     theirs.retain(|address| own.contains(address) || !keys.is_removed(*address));
     let has_changed = !theirs.is_empty() && theirs != own && !is_in_progress;
-    // If the group's VIPs have changed, the remedy depends on whether all machines use the same
-    // config file. If so, the operator copies that file here. Otherwise another host's file must
-    // not be copied, and the operator repeats the edits in the file that `join` installs.
+    // If the group's VIPs have changed since the `.join` file was created, this machine needs a
+    // corrected config file. On a site where all machines use the same config file, the operator
+    // copies it from another machine. On other sites, each file is specific to its host, so `join`
+    // installs the old version and the operator edits it.
     //
-    // A site may have been converted to shared files later. Neither the `.join` file nor etcd shows
-    // that, so also look at the installed files.
+    // A site may have been converted to identical config files after its setup. Neither the `.join`
+    // file nor etcd shows that, so also look at the files installed here.
     let shares_files =
         join.site.shares_files || installed.values().any(|text| files::is_shared(text));
     let (theirs, own) = (list(&theirs), list(&own));

@@ -36,8 +36,10 @@ impl<'a> Progress<'a> {
         Self { join, made }
     }
 
-    /// Reads from etcd which changes each machine has applied. A failure is only a warning, because
-    /// this `join` may be needed to restore etcd's quorum.
+    /// Reads from etcd which VIP changes each machine has applied.
+    ///
+    /// If the read fails, `join` only warns and continues. etcd may be unable to regain its quorum
+    /// until this machine has joined.
     pub(super) async fn read(join: &'a JoinFile, etcd: &Etcd<'_>) -> Self {
         // Skip the read if the etcd cluster has not formed yet, since it would only time out.
         let made = match etcd.served().await.is_empty() {
@@ -78,11 +80,15 @@ impl<'a> Progress<'a> {
         Ok(())
     }
 
-    /// Returns whether another host of the site may already have the new VIP of the change at index
-    /// `position`, so that finding the VIP in use is no conflict.
+    /// Returns whether a newly added VIP may legitimately be in use already, by another host of
+    /// this site. If so, finding the VIP in use is not a conflict.
     ///
-    /// That is so if a host has already applied this change. It is also so if an earlier change, at
-    /// index `removed_at`, removed the same VIP, and a host has not applied that removal yet.
+    /// Both arguments are indexes into the site's list of VIP changes. `position` is the change
+    /// that adds the VIP. `removed_at` is an earlier change that removed the same VIP, if any.
+    /// Another host may have the VIP in two cases:
+    ///
+    /// - It has already applied the addition.
+    /// - It has not yet applied the earlier removal.
     pub(super) fn expects(&self, position: usize, removed_at: Option<usize>) -> bool {
         let mut hosts = self.join.neighbours().filter(|other| !other.is_witness);
         hosts.any(|Machine { name, .. }| {
@@ -112,9 +118,10 @@ impl<'a> Progress<'a> {
     /// Returns another host that may not have applied the change at index `position`.
     fn host_behind(&self, position: usize, known: &Hosts, running: &Hosts) -> Option<String> {
         let change = &self.join.site.changes[position];
-        // A host that was dropped from the site may keep running until `leave` or `retire` is run
-        // for it. To see whether that has happened, look it up in the groups that still exist;
-        // neither command updates the host list of a removed group.
+        // A host that was dropped from the site may keep running until the operator runs
+        // `vip-elector leave` or `vip-elector retire` for it. These commands delete the host from
+        // the host lists in etcd, but only for groups that still exist. So search those groups'
+        // lists to see whether the host is really gone.
         let groups = self.join.machine.groups.iter();
         let unretired = Vec::from_iter(groups.filter_map(|group| known.get(&group.name)).flatten());
         let stays = |host: &&String| self.machine(host).is_some() || unretired.contains(host);

@@ -1,8 +1,9 @@
 //! Applier: starts this machine's daemons, except those that the operator has disabled or removed.
 //!
-//! A `.join` file may still list a VIP that the operator has given up manually, and that may now
-//! belong to another server. systemd cannot distinguish a disabled service from one that was never
-//! enabled, so [`STARTED`] lists the groups that `join` has already started once.
+//! An operator may have stopped using a VIP by disabling its service, while the `.join` file still
+//! lists the VIP. Another server may have that IP address by now, so `join` must not start the
+//! service again. systemd cannot distinguish a disabled service from one that was never enabled, so
+//! [`STARTED`] lists the groups that `join` has already started once.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -70,8 +71,8 @@ impl Services {
                 skipped.insert(name.clone(), sentence);
                 continue;
             }
-            // The first `join` also starts shared config files that the operator has copied here,
-            // even if the `.join` file does not list them.
+            // Start the groups that the `.join` file lists. On the first run of `join`, also start
+            // any group whose shared config file the operator has copied to this machine.
             let is_wanted = listed.contains(name)
                 || started.is_empty()
                     && installed
@@ -141,9 +142,10 @@ impl Services {
         !self.started.contains(group) && !self.is_skipped(group)
     }
 
-    /// Returns whether the failover verdict can become `ready`. It cannot if a group that `join`
-    /// leaves stopped still has a config file or a running daemon, since the verdict covers those
-    /// too.
+    /// Returns whether `status --check` can report `ready` after this run of `join`.
+    ///
+    /// That command checks every group that has a config file or a running daemon here. So it
+    /// cannot report `ready` if `join` has skipped one of those groups.
     pub(super) fn can_be_ready(&self) -> bool {
         let installed = system::installed_groups();
         let is_relevant =

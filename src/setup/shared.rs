@@ -44,9 +44,9 @@ pub(super) fn text(site: &Site, group: &Group, machine_file: &str) -> String {
 /// needs no overrides.
 pub(super) fn local_text(site: &Site, own: &Group) -> Option<String> {
     let (common, mut text) = (common(site, own), String::new());
-    // Copy the VIPs into the host's override file only if some VIP has its own interface or label,
-    // which may differ between hosts. A different order alone does not justify it, because a local
-    // VIP list hides later changes to the list in the shared file.
+    // Write `ip` to this host's override file only if a VIP has its own interface or label, since
+    // those may differ between hosts. Do not write it just because this host lists the VIPs in
+    // another order. The override would hide any later edit of `ip` in the shared file.
     let lists_addresses = !is_plain(own) || !is_plain(&common);
     if lists_addresses && own.ip != common.ip {
         text += &line("ip", &own.ip.as_str().into());

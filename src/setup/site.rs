@@ -42,8 +42,10 @@ pub(super) struct Site {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) changes: Vec<Change>,
     /// Whether each group's config file is identical on all machines, with the host-specific
-    /// settings in a separate file. Older versions ignore this field and write those settings into
-    /// each config file; a site can mix both kinds.
+    /// settings in a separate file.
+    ///
+    /// Older versions of `join` ignore this field, and write the host-specific settings into the
+    /// group's config file itself. Machines with either file layout can work together in one site.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) shares_files: bool,
     pub(super) ca: String,

@@ -26,22 +26,30 @@ use super::site::JoinFile;
 use super::{files, system};
 use crate::status::verdict::{HostReport, Kind, Reason};
 
-/// The key prefix of the sequence numbers. Each group has one key for every VIP that it has ever
-/// given up, and one (`name`) for the reuse of its name.
+/// The etcd key prefix of the counters that keep `join` from repeating a write, or from overwriting
+/// a newer one.
+///
+/// Each counter holds the sequence number of the last write that was applied. A group has one
+/// counter for each VIP that it has ever given up. Another counter, called `name`, guards the reset
+/// of the lock when a new group reuses a removed group's name.
 const STEPS: &str = "vip-elector-steps";
 
 /// The number of steps per transaction. etcd allows 128 operations in a transaction, including
 /// nested ones.
 const BATCH_SIZE: usize = 16;
 
-/// Returns the index in the site's changes of the last removal of a whole group called `name`.
+/// Finds the most recent change that removed the whole group `name`, and returns its index in
+/// `join.site.changes`.
 pub(super) fn last_removal(join: &JoinFile, name: &str) -> Option<usize> {
     let mut changes = join.site.changes.iter();
     changes.rposition(|change| change.group == name && change.removed_group().is_some())
 }
 
-/// Updates the tombstones in etcd to match the `.join` file. Call it after this host has applied
-/// its VIP changes. `first` is the index of the first change that the current run has applied.
+/// Updates etcd's markers for removed VIPs (tombstones), so that they match the VIP changes listed
+/// in this machine's setup file, `join`.
+///
+/// Call this after this host has applied those changes. `first` is the index of the first change
+/// that the current run has applied.
 pub(super) async fn write(join: &JoinFile, etcd: &Etcd<'_>, first: usize) -> anyhow::Result<()> {
     let mut steps = Vec::new();
     for group in &join.machine.groups {
@@ -82,9 +90,9 @@ async fn is_in_use(
     }
     let keys = retry_briefly(async || GroupKeys::read(etcd, name).await).await?;
     Ok(match keys.leader() {
-        // The VIP is in use if another host leads and may have it. If this host leads, as when an
-        // interrupted `join` is repeated, it does not count: its daemon is about to reload the
-        // config file without the VIP.
+        // If another host leads, the VIP is in use if that host may have it. If this host leads, as
+        // when an interrupted `join` is repeated, treat the VIP as unused: the local daemon is
+        // about to reload a config file that no longer lists it.
         Some(host) => host != join.machine.name && Leader::of(&keys).may_have(address),
         // No host holds the lock. The VIP is still in use if the last leader listed it, since that
         // host may keep it after losing its session, or if a host that may lead next lists it.
@@ -92,8 +100,11 @@ async fn is_in_use(
     })
 }
 
-/// Deletes the tombstones and sequence numbers of `changes`, which had been applied only by a
-/// machine that has since been replaced.
+/// Undoes in etcd the VIP changes that only one machine had applied, after that machine has been
+/// replaced.
+///
+/// This deletes the markers for the removed VIPs (tombstones), and the affected groups' counters
+/// that record which writes have been applied.
 pub(super) async fn revert_changes(etcd: &Etcd<'_>, changes: &[Change]) -> anyhow::Result<()> {
     let mut operations = Vec::new();
     for change in changes {
@@ -219,7 +230,8 @@ impl GroupKeys {
         self.0.contains_key(&format!("{REMOVED}{address}"))
     }
 
-    /// Returns whether a leader has recorded any VIP under `held/` as served by this group.
+    /// Returns whether the group has any key below `held/`. These keys record which VIPs the group
+    /// has served.
     pub(super) fn has_records(&self) -> bool {
         self.0.keys().any(|name| name.starts_with(HELD))
     }
@@ -236,8 +248,11 @@ impl GroupKeys {
         self.0.get("lock").and(self.0.get("holder"))?["value"].as_str()
     }
 
-    /// Returns whether `host` is a candidate that has `address` among its VIPs. A candidate with
-    /// very many VIPs lists none, and is assumed to have it.
+    /// Returns whether `host` is registered as a candidate for leader, and is configured with the
+    /// VIP `address`.
+    ///
+    /// A host with very many VIPs does not publish them in etcd. Such a host is assumed to have
+    /// `address`.
     pub(super) fn is_candidate_with(&self, host: &str, address: IpAddr) -> bool {
         let entry = self.0.get(&format!("candidates/{host}"));
         entry.is_some_and(|content| vips(content).is_none_or(|all| all.contains(&address)))

@@ -1,4 +1,5 @@
-//! Applier: gets the failover verdict that `join` prints at the end.
+//! Applier: runs `status --check` at the end of `join`, to tell the operator whether a failover
+//! would work.
 
 use std::process::Command;
 

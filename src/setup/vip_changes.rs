@@ -277,9 +277,12 @@ impl<'a> Pending<'a> {
                 continue;
             };
             let is_safe = match tokio::try_join!(Leader::read(etcd, name), etcd.running()) {
-                // The group has no leader. Its next leader normally waits until no machine answers
-                // for the VIP, which is safe. But a daemon that has kept running since before the
-                // group was removed remembers the old leader, and would skip that wait.
+                // The VIP is in use, and the group has no leader. That is normally safe, because a
+                // group's first leader waits until no machine answers for the VIP.
+                //
+                // It is unsafe if the group was removed and created again, and some host still runs
+                // its daemon from before the removal. That daemon remembers the old group's leader,
+                // so it would add the VIP without waiting.
                 Ok((Leader::Vacant, running)) => {
                     !is_reverted
                         && removal.is_none_or(|position| {
@@ -288,8 +291,9 @@ impl<'a> Pending<'a> {
                         })
                 }
                 Ok((leader, _)) => leader.may_have(address),
-                // etcd could not be read. Accept that only while the site is first being set up,
-                // when etcd cannot yet have keys from an earlier group of this name.
+                // etcd could not be read. Continue only if the site is being set up for the first
+                // time. etcd is then still empty, so it cannot contain keys from an earlier group
+                // of this name.
                 Err(_) => !system::has_data() && etcd.served().await.is_empty(),
             };
             ensure!(
@@ -346,9 +350,10 @@ fn has(group: &str, text: &str, address: IpAddr) -> bool {
 /// Stops and disables a removed group's service, and moves its config file to a backup.
 async fn remove(change: &Change, text: Option<String>) -> anyhow::Result<()> {
     let (name, unit) = (&change.group, files::unit(&change.group));
-    // `text` is `None` if this site has no config file for the group. If a file of that name exists
-    // anyway, it uses another store, so leave its service alone. If the file was deleted, continue,
-    // because the daemon may still be running.
+    // `text` is the group's config file, or `None` if no such file belongs to this site. If a file
+    // of that name exists nevertheless, it uses another store, so leave its service alone. If there
+    // is no file at all, still stop the service: the daemon may have kept running after its file
+    // was deleted.
     if text.is_none() && system::has_configuration(name) {
         return Ok(());
     }

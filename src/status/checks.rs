@@ -56,8 +56,8 @@ pub(crate) struct Checks {
     pub(crate) of_groups: BTreeMap<String, Vec<Reason>>,
     /// The VIPs that vip-manager has left on this host although another host leads, by group.
     pub(crate) stray_vips: BTreeMap<String, IpAddr>,
-    /// For each group whose Consul check is in the `warning` state, the check's message. Includes
-    /// only warnings that do not cause a failover.
+    /// The messages of the Consul health checks that are in the `warning` state, by group. A
+    /// warning that causes a failover is not included.
     pub(crate) warnings: BTreeMap<String, String>,
     pub(crate) machine: Option<MachineId>,
     /// The active settings that hosts compare with each other, by group. `of_settings` lists
@@ -119,9 +119,12 @@ pub(crate) fn backdated_start(days: u32) -> u16 {
         .unwrap_or(0)
 }
 
-/// Returns a certificate's intended lifetime, normally from `from` to `until`. A short-lived
-/// certificate of `init` is backdated to 1970, and encodes its days as seconds after the epoch; see
-/// [`backdated_start`].
+/// Returns how long a certificate was meant to be valid. That is normally the time from `from` to
+/// `until`.
+///
+/// Certificates issued by `vip-elector init` are backdated to 1970, so that difference is
+/// meaningless for them. A short-lived one stores its lifetime in its start time instead: a start
+/// 30 seconds after the epoch means 30 days. See [`backdated_start`].
 fn life(from: SystemTime, until: SystemTime) -> Duration {
     let start = from
         .duration_since(SystemTime::UNIX_EPOCH)

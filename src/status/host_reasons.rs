@@ -67,7 +67,7 @@ struct Shared {
 }
 
 impl HostReasons {
-    /// Waits until the status page requests the hosts' reasons.
+    /// Waits until the status page needs to show why the other hosts cannot lead.
     pub(crate) async fn wanted(&self) {
         self.0.wanted.notified().await;
     }

@@ -21,9 +21,11 @@ const FORGET_AFTER: Duration = Duration::from_secs(24 * 60 * 60);
 /// witnesses.
 const MAX_HOSTS: usize = 2 * GroupRead::MAX_CANDIDATES;
 
-/// A role that lasts for less than this is omitted from a host's history, unless the role was
-/// leader. Such brief roles are artefacts. For example, a host's keys in the store change one at a
-/// time, and a leader that loses its session may carry on with its peers' support.
+/// The minimum time for which a host must keep a role for the role to appear in the host's history.
+/// The role of leader always appears.
+///
+/// Briefer roles are artefacts. For example, a host's keys in the store change one at a time, and a
+/// leader that loses its session may carry on with its peers' support.
 const MIN_SHOWN_DURATION: Duration = Duration::from_secs(1);
 
 /// The maximum lengths, in bytes, of a stored host name and of a stored reason.
@@ -60,8 +62,8 @@ pub(crate) struct Host {
     /// The role that the host has registered in the store, such as standby or drained. Unlike
     /// `part`, this ignores who holds the lock.
     entry: HostState,
-    /// The host's previous role, with its `since` and `already`. They are restored if the host
-    /// returns to that role within a second.
+    /// The values that the fields `part`, `since` and `already` had before the last role change.
+    /// They are restored if the host returns to its previous role within a second.
     before: (HostState, SystemTime, bool),
 }
 

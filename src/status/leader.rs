@@ -13,8 +13,8 @@ use super::{GroupReport, Role};
 pub(crate) enum Viewer<'a> {
     /// The daemon. Its election state is at least as recent as its last read of the lock.
     Daemon,
-    /// A command that has just read the lock, the group's entries and the hosts' state from the
-    /// store.
+    /// The caller is a CLI command that can reach the store. The fields hold what it has just read
+    /// there, along with the lock: the group's keys, and the state of each host.
     Command(&'a GroupRead, &'a [HostEvidence<'a>]),
     /// A command that cannot reach the store.
     CommandWithoutStore,
@@ -55,9 +55,10 @@ pub(crate) fn current_leader<'a>(
             let owner = hosts.iter().find(|host| host.has_lock);
             let holder = owner.map_or(value.trim(), |host| host.value);
             let is_unresponsive = match daemon_of(holder) {
-                // The lock names this host, but its daemon says that it is a standby. Believe that
-                // only if the daemon's session is the lock's: a daemon that has just gained or lost
-                // the lock may still report its previous role.
+                // The lock names this host as leader. Treat the group as leaderless only if the
+                // local daemon reports being a standby, and does so under the very session that
+                // holds the lock. With a different session, the report may just be stale because
+                // the daemon has only now gained or lost the lock.
                 Some(own) => {
                     own.role == Role::Standby && own.session.as_deref() == Some(by.as_str())
                 }
@@ -105,9 +106,11 @@ fn is_sessionless_leader(
     }
 }
 
-/// Returns whether the local daemon is among the peers that the leader has listed as extending its
-/// lease. The list identifies hosts by machine ID and address, which are taken from the daemon's
-/// entry in the store.
+/// Returns whether the local daemon is in `list`, the leader's list of the peers that extend its
+/// lease.
+///
+/// The list identifies a peer by machine ID and IP address. This function finds the daemon's own ID
+/// and address in its registration in the store.
 fn lists_daemon(list: &Voters, daemon: &GroupReport, below: &GroupRead) -> bool {
     let mut entries = below.candidates.iter().chain(&below.witnesses);
     match entries.find(|entry| daemon.session.as_deref() == Some(entry.session.as_str())) {

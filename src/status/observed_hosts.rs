@@ -31,8 +31,10 @@ impl ObservedHosts {
         &self.hosts
     }
 
-    /// Returns since when `leader` has led, in RFC 3339, and whether it may have led for longer
-    /// than that.
+    /// Returns the time at which `leader` became leader, in RFC 3339 format.
+    ///
+    /// The flag is true if the exact time is unknown, because the host already led when this daemon
+    /// first saw it. The returned time is then that of the first observation.
     pub(super) fn led_since(&self, leader: &str) -> Option<(String, bool)> {
         let host = self.hosts.host(leader)?;
         let list = self.list.as_ref();

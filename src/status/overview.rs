@@ -107,8 +107,9 @@ pub(crate) struct Details {
     pub here: String,
     /// Whether a failover would work.
     pub verdict: Verdict,
-    /// The verdict's problems, grouped by underlying fault, the worst first. A note about one of
-    /// these faults appears here instead of in `verdict`.
+    /// The problems that the verdict has found, with one item per root cause, the worst first. If
+    /// one of the verdict's notes has the same cause as a problem, it is moved from `verdict` into
+    /// that item.
     pub problems: Vec<Problem>,
     /// The group's hosts, sorted by name.
     pub hosts: Vec<HostDetails>,
@@ -127,7 +128,8 @@ pub(crate) struct HostDetails {
     pub part: HostState,
     /// Since when the host has had this role, if known.
     pub since: Option<String>,
-    /// Whether the host may have had this role since before `since`.
+    /// True if the field `since` is only the time of the first observation, so that the host may
+    /// have taken on its role earlier.
     pub longer: bool,
     /// Why the host cannot lead. `None` if the page already shows that as a problem or a note.
     pub why: Option<String>,
@@ -148,8 +150,10 @@ pub(crate) struct ChangeLine {
     pub why: Option<String>,
 }
 
-/// Caches the summary for the status page. Summarizing a thousand groups blocks the elections for
-/// milliseconds, so it is redone only when something has changed.
+/// The cached summary of all groups for the status page.
+///
+/// Computing the summary for a thousand groups blocks the elections for milliseconds. So it is
+/// recomputed only when something has changed.
 #[derive(Debug, Default)]
 pub(super) struct LastSummary {
     groups: Vec<watch::Receiver<Snapshot>>,

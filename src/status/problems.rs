@@ -5,8 +5,8 @@ use serde::Serialize;
 
 use crate::status::verdict::{Reason, State, Verdict};
 
-/// One box on the status page: the worst reason for a fault, and the other reasons and notes about
-/// the same fault.
+/// One box on the status page, which collects all messages that have the same root cause. The most
+/// severe message is the headline, and the others are its details.
 #[derive(Clone, Debug, Hash, Serialize)]
 pub(crate) struct Problem {
     /// The severity of the problem's worst reason.
@@ -71,8 +71,10 @@ impl Problem {
 pub(super) struct Shown(pub(super) Vec<String>);
 
 impl Shown {
-    /// Records `sentence` and returns the text to show for it. The part after its first colon,
-    /// which may be a check's whole output, is omitted if the page already shows it.
+    /// Records `sentence` as shown, and returns the text to put on the page.
+    ///
+    /// A sentence often has the form "summary: detail", where the detail may be a health check's
+    /// whole output. If the page already shows that detail, only the summary is returned.
     pub(super) fn add(&mut self, sentence: &str) -> String {
         let is_shown = |(_, detail): &(&str, &str)| self.has(detail);
         let head = sentence.split_once(": ").filter(is_shown);

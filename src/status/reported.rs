@@ -45,7 +45,8 @@ impl Reported {
         }
     }
 
-    /// Returns the phrase by which version 0.8 states and recognises this state.
+    /// Returns the fixed text that stands for this state in messages. Version 0.8 writes this text,
+    /// and searches other hosts' messages for it to detect the state.
     pub(crate) const fn phrase(self) -> &'static str {
         match self {
             Self::Drained => "drained",
@@ -80,7 +81,8 @@ impl Reported {
     }
 }
 
-/// A sentence about a host, together with the states that it describes.
+/// A host's status in two forms: a sentence for people, and machine-readable states, such as
+/// `Drained`, for programs.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Statement {
     pub(crate) text: String,

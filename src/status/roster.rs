@@ -18,12 +18,14 @@ pub(crate) struct Roster {
 }
 
 impl Roster {
-    /// Computes the differences from a read of the group's keys. `own` is this host's name.
+    /// Finds the hosts that are registered for the group but not running, and those that are
+    /// running but not registered. `read` holds the group's keys, and `own` is this host's name.
     pub(crate) fn of(read: &GroupRead, own: &str) -> Self {
         let known: BTreeSet<&String> = read.known.iter().map(|entry| &entry.value).collect();
-        // Count only candidates and witnesses as running, because their keys vanish with their
-        // sessions. A key below `members/` outlives its host, so counting it would register a host
-        // again that an operator has just retired.
+        // Find the hosts that are certainly running. Use only the keys of candidates and witnesses,
+        // which the store deletes when a host's session ends. A key below `members/` stays after
+        // its host has stopped. If it counted as running, a host that an operator has just retired
+        // would be registered again.
         let live: BTreeSet<&String> = read
             .candidates
             .iter()

@@ -34,8 +34,11 @@ impl Since {
         }
     }
 
-    /// Parses the text that precedes a timestamp into its phrasing and the statement. Returns
-    /// `None` if the text does not end in "since".
+    /// Splits the text in front of a timestamp into the kind of "since" phrase that ends it, and
+    /// the text before that phrase.
+    ///
+    /// For example, "unhealthy since " yields `State` and "unhealthy". Returns `None` if the text
+    /// does not end in "since".
     pub(crate) fn read(before: &str) -> Option<(Self, &str)> {
         if let Some(what) = before.strip_suffix(Self::Parenthetical.separator()) {
             return Some((Self::Parenthetical, what));

@@ -42,7 +42,8 @@ use crate::status::takeover::{self, Obstacles, Takeover};
 use crate::status::verdict::network::NetworkReport;
 use crate::status::{Role, Transition};
 
-/// The description of a group that is available before it starts to run.
+/// The facts about a group that are already known before its election starts, such as its name and
+/// its VIPs.
 #[derive(Clone, Debug)]
 pub struct About {
     /// The group's name, which is its trigger key in the store.
@@ -76,8 +77,10 @@ pub struct Snapshot {
     pub since: SystemTime,
     /// Since when the current problem has kept this host from leading. Meaningless while it leads.
     why_since: SystemTime,
-    /// The trigger key's `ModifyIndex` when this host was first seen holding the lock. `None` while
-    /// it does not lead, and until the key has been read.
+    /// A number that identifies this host's current time as leader, and rises with each new leader.
+    /// It is the trigger key's `ModifyIndex` when this host was first seen holding the lock.
+    ///
+    /// `None` if this host does not lead, or has not read the key yet.
     pub term: Option<u64>,
     /// How many candidates there are, including this host; `None` until they have been read.
     pub candidates: Option<usize>,
@@ -89,9 +92,11 @@ pub struct Snapshot {
     pub observed_hosts: ObservedHosts,
     /// Whether the kernel has confirmed that at least one VIP is up and was added by us.
     pub held: bool,
-    /// Whether another program has added the VIP on this host. The election's status has this too,
-    /// but clears it whenever the VIP's desired state changes, until the kernel has been read
-    /// again. This copy has no such gaps.
+    /// Whether another program has added the VIP on this host.
+    ///
+    /// The election's status contains the same information, but with gaps: there, it is reset
+    /// whenever the VIP's desired state changes, until the kernel has been read again. This field
+    /// keeps its value during those gaps.
     pub(crate) has_foreign_address: bool,
     /// Whether keepalived runs on this host. Checked only while another program or machine has the
     /// VIP, and otherwise false.
@@ -270,8 +275,10 @@ impl Snapshot {
         Some(lease)
     }
 
-    /// Returns the full length of the leader's lease, as it is right after a renewal. The short
-    /// lease of fast takeover makes this less than the configured length.
+    /// Returns how much time the leader's lease has left immediately after a renewal.
+    ///
+    /// This can be less than the configured length. While standbys may take over without waiting
+    /// for the leader's session to expire (fast takeover), the leader uses a shorter lease.
     pub(super) fn whole_lease(&self) -> Duration {
         let lease_params = self.lease().map_or(&self.about.lease_params, Lease::params);
         lease_params.span().saturating_sub(lease_params.margin())

@@ -22,8 +22,8 @@ pub struct Obstacles {
     pub setting: Option<&'static str>,
     /// Why the nftables fence, which mutes a VIP when its lease ends, is currently unavailable.
     pub no_fence: watch::Receiver<Option<String>>,
-    /// Whether the store's raft leader runs on this host. If the host fails, the store must then
-    /// elect a new one before any takeover.
+    /// Whether the store's raft leader runs on this host. If so, a failover after this host dies
+    /// takes longer, because the store's servers must first elect a new raft leader.
     pub hosts_raft_leader: Arc<AtomicBool>,
 }
 

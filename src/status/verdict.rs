@@ -102,8 +102,9 @@ fn evaluate_without_delay(facts: &VerdictFacts<'_>) -> Verdict {
             return verdict.conclude(None);
         }
     };
-    // Stop before checking the store if it is unknown whether the VIP is served. A store problem
-    // would make the verdict `AtRisk`, which implies that the VIP is served.
+    // If we cannot tell whether the VIP is up, return `Unknown` without checking the store. A store
+    // problem would turn the result into `AtRisk`, which wrongly tells the operator that the VIP is
+    // up.
     let is_unknown = |reason: &Reason| reason.state == State::Unknown;
     let may_be_unserved = facts.patroni.is_some() || facts.leader.is_none();
     if takeover.is_none() && may_be_unserved && verdict.reasons.iter().any(is_unknown) {

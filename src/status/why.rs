@@ -102,7 +102,8 @@ impl<'a> NotLeading<'a> {
         !matches!(self, Self::Follows(_))
     }
 
-    /// Returns the machine-readable states that this reason implies, for other processes to act on.
+    /// Translates this reason for not leading into machine-readable states, such as `HoldDown`, so
+    /// that other processes need not parse its text.
     pub(super) fn states(&self) -> Vec<Reported> {
         let mut states =
             Vec::from_iter(matches!(self, Self::Prepared).then_some(Reported::Prepared));
@@ -197,7 +198,8 @@ impl fmt::Display for NotLeading<'_> {
                  of its voters); to end the wait, power that leader off first, then run \
                  `vip-elector failover --force`",
             ),
-            // Do not mention a lost leader, because a new group's first leader has this wait, too.
+            // This message must not claim that a leader was lost. The first leader of a new group
+            // also waits for the lock-delay, and gets the same message.
             Self::LockDelay(LockDelay::Until(_)) => {
                 f.write_str("waiting in case another host still has the VIP")
             }

@@ -1,4 +1,5 @@
-//! Applier: finds the etcd binary on this machine, and parses etcd version numbers.
+//! Applier: searches this machine's file system for the etcd binary, and parses etcd version
+//! numbers.
 
 use std::fmt;
 use std::os::unix::fs::MetadataExt;

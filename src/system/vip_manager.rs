@@ -15,8 +15,8 @@ const ENABLED_UNIT: &str = "etc/systemd/system/multi-user.target.wants/vip-manag
 
 #[derive(Clone, Default)]
 pub(crate) struct VipManagerWatch {
-    /// The systemd invocation link, or the directory in `/proc`, at which vip-manager was last seen
-    /// running.
+    /// The path that last showed that vip-manager was running. It is either the `invocation:`
+    /// symlink that systemd keeps for the running unit, or the process's directory in `/proc`.
     last_seen: Option<PathBuf>,
     pub(crate) is_stopped: bool,
 }

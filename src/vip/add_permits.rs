@@ -44,12 +44,11 @@ enum State {
 }
 
 impl State {
-    /// Returns the state in which the group may add its VIPs, and gives the semaphore permit back
-    /// from a new task. That task runs only after all tasks that are ready now, so they get their
-    /// turn first.
+    /// Marks the group as allowed to add its VIPs, and releases its semaphore `permit`.
     ///
-    /// The group does not hold the permit while it adds VIPs, since it may wait a long time for
-    /// nftables or a probe.
+    /// The permit only staggers the groups' starts. It is not held while the VIPs are added, since
+    /// that may involve a long wait for nftables or a probe. A newly spawned task releases it, so
+    /// all tasks that are ready now run before the next group starts.
     fn taken(permit: Option<OwnedSemaphorePermit>) -> Self {
         tokio::spawn(async move { drop(permit) });
         Self::Taken

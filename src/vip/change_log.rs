@@ -82,8 +82,11 @@ impl ChangeLog {
         self.copy = copy;
     }
 
-    /// Warns when another program has added the VIP to a different interface of this host. This
-    /// host can still lead then, but will not hand over, and no other message would explain why.
+    /// Warns when another program has added the VIP to a different interface of this host.
+    ///
+    /// This host can still lead. But it will not hand over to another host, because it would keep
+    /// answering for the VIP through that other interface. No other message would tell the operator
+    /// why.
     fn found_copy_elsewhere(&mut self, seen: &Observed) {
         let has_foreign_copy = seen.vips.iter().any(|vip| !vip.ours);
         let other = seen.bypass.as_deref().filter(|_| !has_foreign_copy);

@@ -74,7 +74,9 @@ impl ConflictProbes {
         }
     }
 
-    /// Returns whether `link_address` is one of this host's own IPs that is probed to detect proxies.
+    /// Returns whether `link_address` is one of this host's own IPs that we probe to detect proxy
+    /// ARP or proxy NDP. No other machine has such an IP, so any machine that replies for it is
+    /// probably a proxy.
     pub(crate) fn is_control(&self, link_address: LinkAddress) -> bool {
         lock(&self.controls).contains_key(&link_address)
     }
@@ -102,7 +104,8 @@ impl ConflictProbes {
         here.any(|(_, control)| control.answered_by == Some(mac))
     }
 
-    /// Probes one of this host's own IPs per interface and family, to detect proxies.
+    /// Detects machines that do proxy ARP or proxy NDP, by probing for this host's own IPs, for
+    /// which no other machine should reply. Uses one IP per interface and address family.
     async fn probe_own(&self, link_addresses: &[LinkAddress]) {
         let wanted = BTreeMap::from_iter(
             link_addresses

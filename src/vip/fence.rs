@@ -28,12 +28,14 @@ use self::keeper::{Change, Keeper, report_missing};
 use self::leases::{Leases, Stage};
 use crate::process::privileges;
 
-/// The shortest lease renewal that the fence's rules support.
+/// The shortest timeout that the nftables rules can set. A lease with less time left cannot be
+/// renewed in nftables.
 const SHORTEST_RENEWAL: Duration = Duration::from_millis(20);
 
 /// The operations of the nftables fence, as a trait so that tests can replace the kernel.
 pub(crate) trait KernelFence: Send + Sync + 'static {
-    /// As [`Fence::hold`].
+    /// Adds a VIP to the nftables rules, which let its packets through for `left()` and drop them
+    /// afterwards. See [`Fence::hold`].
     ///
     /// # Errors
     ///
@@ -222,9 +224,10 @@ impl<K: KernelFence> AddressFence<K> {
 
     /// Starts tracking a VIP that an earlier daemon process left on this interface.
     ///
-    /// That process's nftables timeout for the VIP keeps running, but its end is unknown here. So
-    /// if the nftables rules have to be recreated, they drop the VIP's packets until it gets a new
-    /// lease.
+    /// The earlier process set an nftables timeout, after which the VIP's packets are dropped. That
+    /// timeout keeps running, but this process does not know how much of it is left. If the
+    /// nftables rules have to be recreated, it is therefore treated as expired: the packets are
+    /// dropped until the VIP gets a new lease.
     pub(crate) fn inherit(&self, link: &Link, address: IpAddr) {
         let is_there = self.kernel.has(address).unwrap_or(true);
         let stage = if is_there {
@@ -237,9 +240,12 @@ impl<K: KernelFence> AddressFence<K> {
 
     /// Sets the time after which nftables drops a VIP's packets. Never blocks.
     ///
-    /// This deadline comes straight from the election, so from now on it overrides the possibly
-    /// older ones that the VIP task passes to other methods. Returns true if the kernel accepted
-    /// it, and the VIP's `valid_lft` needs no refresh.
+    /// The election's deadlines arrive here directly. The task that manages the VIP also passes
+    /// deadlines, to other methods, but it may lag behind. So once this method has been called, its
+    /// deadline takes precedence.
+    ///
+    /// Returns true if two conditions hold: the kernel has accepted the deadline, and the VIP's
+    /// `valid_lft` needs no refresh.
     pub(super) fn set_deadline(&self, address: IpAddr, end: Timestamp) -> bool {
         lock(&self.leases).ordered.insert(address, end);
         self.renew(address)
@@ -356,8 +362,9 @@ impl<K: KernelFence> AddressFence<K> {
         let was_live = matches!(self.kernel.renew(address, &left), Ok(true));
         let is_live = was_live || matches!(self.kernel.revive(address, &left), Ok(true));
         // If the renewal failed although the lease has time left, another program has removed our
-        // nftables rules. Report that now, and have them restored. The kernel's notification of a
-        // ruleset flush comes only once that program's whole transaction is done.
+        // nftables rules. Report that and have them restored now. Waiting for the kernel to notify
+        // us would be slower, since it does so only after the other program's whole transaction has
+        // finished.
         let has_time =
             end.is_some_and(|end| end.since(clock::now()).min(left()) >= SHORTEST_RENEWAL);
         if !is_live && has_time && report_missing(&self.problem) {

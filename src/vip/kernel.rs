@@ -122,9 +122,11 @@ impl LinkKernel {
         self
     }
 
-    /// Sets the VIP's minimum `valid_lft` (the option `address-lifetime`). It applies only while
-    /// nftables can drop the VIP's packets at the end of the lease, since the VIP may then outlive
-    /// the lease.
+    /// Sets the VIP's minimum `valid_lft` (the option `address-lifetime`).
+    ///
+    /// With such a minimum, the VIP can stay on the interface after the leader's lease has ended.
+    /// So the minimum is used only while nftables is available to drop the VIP's packets from that
+    /// moment on.
     pub(crate) fn with_lifetime(mut self, lifetime: Option<Duration>) -> Self {
         self.chosen_lifetime = lifetime;
         self
@@ -178,8 +180,9 @@ impl LinkKernel {
     fn state(&self, tables: &Tables, index: u32, vip: &Address) -> VipState {
         let address = vip.address;
         // We add VIPs as /32 or /128, but an early release may have left one with its subnet's
-        // prefix length. Report that as misplaced only if the interface has no other address in the
-        // subnet, because the kernel could remove such an address together with the VIP.
+        // prefix length, such as /24. Report that prefix as wrong only if the VIP is the
+        // interface's only address in the subnet. Otherwise, removing the VIP to correct it could
+        // make the kernel remove the subnet's other addresses too.
         let is_wide = vip.prefix < Vip::host(address).prefix();
         let stands_free = || !is_covered(address, tables.networks(index));
         let has_lost_fence = self.kept.is_some_and(|(_, given)| given.needs_fence)
@@ -378,9 +381,10 @@ impl Kernel for LinkKernel {
         }
         match (step, &done) {
             (Step::Add { .. } | Step::Refresh { .. }, Ok(())) => {
-                // If the VIP is meant to work without the nftables fence, delete its entry there.
-                // Check that again now, since the fence may have been restored while the step was
-                // blocked.
+                // If nftables has no deadline to enforce for this VIP, delete the VIP's entry
+                // there, so that its packets are not dropped. Call `muted_at` again before
+                // deciding. Adding or refreshing the VIP may have taken a while, and our nftables
+                // rules may have been restored in the meantime.
                 match (&self.shared.fence, muted_at.or(self.muted_at(step))) {
                     (Some(fence), None) => fence.exempt(self.vip.address),
                     // This process does not use the nftables fence, but an earlier one may have
@@ -487,10 +491,11 @@ impl LinkKernel {
     }
 
     /// Returns the time from which nftables must drop the VIP's packets, if `step` adds or
-    /// refreshes the VIP. Returns `None` if no such deadline applies.
+    /// refreshes the VIP. Returns `None` if nftables has no deadline to enforce.
     ///
-    /// If the VIP's `valid_lft` already ends within the lease, nftables is only a backup for a busy
-    /// kernel that removes the VIP late. In that case, no deadline applies while our rules cannot
+    /// If the VIP's `valid_lft` ends within the lease, the kernel removes the VIP by itself.
+    /// nftables is then only a backup, in case a busy kernel removes it late. The VIP can do
+    /// without that backup, so the result is `None` while our nftables rules are missing and cannot
     /// be restored.
     fn muted_at(&self, step: Step) -> Option<Timestamp> {
         let (Step::Add { lifetime, .. } | Step::Refresh { lifetime, .. }) = step else {

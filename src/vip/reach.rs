@@ -160,11 +160,13 @@ impl Reach {
         let gateway = others.filter(|other| gateways.contains(&other.address));
         let mut leader =
             leader.filter(|leader| !gateway.is_some_and(|gateway| leader.is_by_proxy(&gateway)));
-        // The leader's host seemed to answer an ordinary request, but not a probe without a source
-        // IP. Either a proxy answered for a dead host, or the network drops such probes. To find
-        // out, send one to a third machine: if that replies, it was a proxy.
+        // The leader's host seemed to answer a request from our own IP, but not a request without a
+        // source IP. Either a proxy answered for a dead host, or the network drops requests without
+        // a source IP. To find out, send such a request to a third machine. If it replies, the
+        // network delivers them, so the earlier answer came from a proxy.
         //
-        // Do this last, so that a late reply to an ordinary request is not mistaken for this one.
+        // Do this last, so that a late reply to an earlier request is not mistaken for the third
+        // machine's reply to this test.
         if let Some((reply, other)) = leader.zip(others)
             && !reply.to_probe
             && reply.address.is_ipv4() == other.address.is_ipv4()

@@ -139,7 +139,8 @@ impl ReachabilityMonitor {
         Some(lock(&group.watch).answerer(clock::now()))
     }
 
-    /// Waits until [`answerer`](Self::answerer) finds a machine for a group that had none.
+    /// Waits until some group's VIP replies to this standby's probes after having had no known
+    /// responder. [`answerer`](Self::answerer) then tells what replied.
     pub(crate) async fn first_answer(&self) {
         self.shared.first_answer.notified().await;
     }
@@ -327,8 +328,9 @@ impl Shared {
         round: Duration,
     ) {
         let vip = &group.vips[number];
-        // The result of the last ARP or NDP probe, kept if the VIP responded. While only the TCP
-        // connection to the service fails, retries reuse it, and only the final one probes again.
+        // Each attempt has two steps: an ARP or NDP probe of the VIP, then a TCP connection to the
+        // service. This variable caches a successful first step, so that retries repeat only the
+        // TCP connection. The last retry repeats both steps.
         let mut found_on = None;
         while let Some(leader) = group.leader() {
             let (at, again) = (clock::now(), Instant::now() + ROUND);

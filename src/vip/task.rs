@@ -49,8 +49,11 @@ pub trait Kernel: Send {
     /// Reads the state of the interface and of the VIP.
     fn observe(&mut self) -> impl Future<Output = Result<Observed, String>> + Send;
 
-    /// Returns whether the interface had an address of the host itself at the last
-    /// [`observe`](Self::observe), and the configured carrier delay.
+    /// Returns two facts about the VIP's interface:
+    ///
+    /// - whether it had a regular IP address of this host, as opposed to a VIP, at the last
+    ///   [`observe`](Self::observe);
+    /// - the carrier delay that is configured for it.
     fn own_address(&self) -> OwnAddress;
 
     /// Performs one step, such as adding or removing the VIP, and returns its result.

@@ -26,7 +26,8 @@ use crate::runtime::address::{AddressFile, AddressRecord};
 pub(crate) enum Evidence {
     /// The earlier process added the VIP, which got this creation timestamp.
     Created(u32),
-    /// The earlier process may have added the VIP after this time.
+    /// The previous daemon process was prepared to add the VIP at this time, but did not record
+    /// whether it did. A VIP that was created later may therefore be ours.
     MayAddSince(SystemTime),
 }
 
@@ -109,8 +110,11 @@ impl UnmarkedAddress {
         self.is_added = true;
     }
 
-    /// Finds our copy of the VIP, on the interface `placed` or else on the configured one, and
-    /// updates the record.
+    /// Determines which address in the kernel's `tables`, if any, is the VIP that this daemon
+    /// added. If the answer has changed, saves it to disk for the next daemon process.
+    ///
+    /// `placed` is the index of the interface to which the VIP was added. If it is `None`, the
+    /// configured interface is searched.
     pub(super) fn find_own_copy(&mut self, tables: &Tables, vip: &Vip, placed: Option<u32>) {
         let named = tables.link(&vip.interface).map(|link| link.index);
         let copies = |index: Option<u32>| {

@@ -21,9 +21,10 @@ use vip_core::vip::watchdog::{Watchdog, mute_at};
 use crate::status::counters::AddressCounters;
 use crate::vip::fence::AddressFence;
 
-/// The maximum interval at which the remaining lease time is written to nftables. An unchanged long
-/// lease must be written repeatedly, because the nftables timeouts are coarse, and shorter than the
-/// longest lease.
+/// The longest interval between two writes of the remaining lease time to nftables.
+///
+/// The write is repeated even if the lease has not changed. nftables offers only a coarse set of
+/// timeouts, and even the largest of them can run out before a long lease ends.
 const RENEWAL_PAUSE: Duration = Duration::from_secs(1);
 
 /// A group's VIPs, with the fence and the channels to and from its VIP task.
@@ -74,9 +75,11 @@ impl Watched {
         }
     }
 
-    /// Tells nftables to drop the packets of all the group's VIPs from `end` on. Returns true if
-    /// that succeeded and no VIP needs its `valid_lft` refreshed, so the VIP task need not be
-    /// woken.
+    /// Tells nftables to start dropping the packets of all the group's VIPs at the time `end`.
+    ///
+    /// Returns true if nothing else needs to be done. Returns false if the task that manages the
+    /// VIPs must be woken, because setting the deadline failed or a VIP's `valid_lft` needs a
+    /// refresh.
     fn mute_at(&self, end: Timestamp) -> bool {
         let Some(fence) = &self.fence else {
             return false;

@@ -166,9 +166,11 @@ pub trait Admin {
     /// Lists the health checks of a Consul node.
     async fn list_checks(&self, node: &str, timeout: Duration) -> Result<Vec<Check>, Failure>;
 
-    /// Requests that a group's leader hand over to the host `to`, or to the best candidate if `to`
-    /// is `None`. Returns the index of the request, or fails with `Changed` if a request already
-    /// exists. The history records `by` as the requester.
+    /// Asks a group's leader to hand over to the host `to`, or to the best candidate if `to` is
+    /// `None`. `by` is the requesting user, for the group's history.
+    ///
+    /// Returns the store index at which the request was written. Fails with `Changed` if another
+    /// request is still pending.
     async fn request_switchover(
         &self,
         group: &str,
@@ -361,7 +363,8 @@ async fn edit_all(
     results.into_iter().try_for_each(|result| result.map(drop))
 }
 
-/// Returns the key prefix of the host-wide drain keys, without the trailing slash.
+/// Returns the key prefix under which a host is marked as drained for all of its groups at once.
+/// The prefix has no trailing slash.
 fn all_groups() -> &'static str {
     HOST_DRAINS.trim_end_matches('/')
 }

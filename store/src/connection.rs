@@ -103,9 +103,8 @@ pub struct BindingSettings {
     pub value: String,
     /// The TTL of the session.
     pub ttl: Duration,
-    /// The lock-delay that this host advertises to the other hosts. If this host fails as leader,
-    /// they wait this long before taking over, unless it has published another delay in the
-    /// `voters` key.
+    /// How long the other hosts should wait before taking over if this host fails as leader. A
+    /// different delay that this host has published in the `voters` key takes precedence.
     pub lock_delay: Duration,
     /// The lock-delay that the store itself enforces after the session is invalidated.
     pub session_lock_delay: Duration,
@@ -114,19 +113,22 @@ pub struct BindingSettings {
     pub check_id: Option<String>,
     /// The priority as a candidate; higher is better.
     pub priority: i32,
-    /// Where this host listens for the leader's heartbeats; `None` if it does not listen. The value
-    /// is published in the host's candidate key, so whoever changes it must also have that key
-    /// rewritten.
+    /// The address at which this host listens for the leader's heartbeats; `None` if it does not
+    /// listen.
+    ///
+    /// This address is published in the host's candidate key in the store. Code that changes the
+    /// address must also trigger a rewrite of that key.
     pub contact: watch::Receiver<Option<Contact>>,
     /// The TTL of the daemon's liveness check: the session ends this long after the last
     /// [`PassLivenessCheck`](vip_core::election::call::Call::PassLivenessCheck). `None` if there is
     /// no liveness check.
     pub liveness_ttl: Option<Duration>,
-    /// This host's machine ID; set only if the host takes part in vouching, by which peers keep a
-    /// leader in place while the store is unreachable.
+    /// This host's machine ID, or `None` if vouching is disabled. Vouching lets peers keep a leader
+    /// in place while the store is unreachable.
     ///
-    /// If it is set, the store keeps the trigger key when this host's session ends, so that a
-    /// leader that still has the VIP can reacquire the lock.
+    /// With vouching, a leader can lose its session and still have the VIP. So if this field is
+    /// set, the store is told to keep the trigger key when the session ends, which lets that leader
+    /// reacquire the lock.
     pub machine: Option<MachineId>,
     /// Whether this host is a witness, which only extends the leader's lease and never leads.
     pub witness: bool,
@@ -185,13 +187,14 @@ impl Default for Published {
     }
 }
 
-/// A lock for `Connection::confirm_abandoned` to read, with a slot for the result.
+/// A request to `Connection::confirm_abandoned` to read one group's leader lock from the store. The
+/// result is returned in the field `confirmation`.
 #[derive(Clone, Debug)]
 pub struct LockToConfirm {
     /// The trigger key.
     pub key: Arc<str>,
-    /// The result of the read and its time. Set only if the lock is abandoned (free, but not
-    /// cleanly released).
+    /// Receives the lock's state as read from the store, and the time of that read. It is set only
+    /// if the lock turns out to be abandoned (free, but not cleanly released).
     pub confirmation: Arc<OnceLock<ConfirmedLock>>,
 }
 

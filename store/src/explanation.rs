@@ -1,4 +1,5 @@
-//! Pure: turns the explanations of failed requests into a [`Failure`].
+//! Pure: builds the error, a [`Failure`], for a failed store request, from the text and causes that
+//! describe what went wrong.
 
 use vip_core::election::call::{Failure, FailureKind};
 pub use vip_core::election::explanation::Explanation;

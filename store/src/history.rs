@@ -83,16 +83,17 @@ pub enum Event {
 #[derive(Default)]
 pub(crate) struct Requesters {
     pub(crate) drain: Option<String>,
-    /// The store index of the last switchover request that recorded who made it, and that user's
-    /// name.
+    /// Who last requested a switchover, as a pair of the request's store index and the user's name.
     ///
-    /// Requests written by version 0.8 or manually record no user. So the name applies to a given
-    /// request only if the indexes match.
+    /// Requests that were written manually or by version 0.8 record no user, so this may describe
+    /// an older request. Compare the index before attributing a request to this user.
     pub(crate) switchover: Option<(u64, String)>,
 }
 
-/// How the previous leader's time ended, as observed by the new leader. If several variants apply,
-/// the one declared last is recorded, because it is the most informative.
+/// How the previous leader stopped leading, as observed by the new leader.
+///
+/// The variants are ordered from least to most informative. If several apply, the history records
+/// the most informative one.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum PreviousEnd {
     #[default]
@@ -123,7 +124,8 @@ impl PreviousEnd {
 pub struct History {
     /// The changes of leader, oldest first.
     pub moves: Vec<Move>,
-    /// A former leader and why it stopped leading, kept until its successor appends the move.
+    /// The name of the last leader and the reason why it stopped leading. They are kept here until
+    /// the next leader adds the change of leader to `moves`.
     ended: Option<(String, Option<String>)>,
 }
 
@@ -322,9 +324,9 @@ impl History {
 
     /// Records that `host` handed over because of a drain or a switchover.
     ///
-    /// First discards any cause that is already waiting for this host's next move. Such a cause
-    /// stems from an earlier period in which the host was unresponsive but remained the leader, so
-    /// it does not explain this handover.
+    /// `self.ended` may already hold another reason why this host stopped leading. That reason was
+    /// stored when the host was unresponsive for a while, but then remained the leader. It has
+    /// nothing to do with this handover, so it is discarded.
     fn end_as_planned(&mut self, host: &str, why: &str) {
         self.ended.take_if(|(leader, _)| leader == host);
         self.end(host, why);

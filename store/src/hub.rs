@@ -41,8 +41,9 @@ struct State<G> {
     classes: Vec<Arc<G>>,
     waiting: BTreeMap<Ticket, oneshot::Sender<Outcome>>,
     next_id: u64,
-    /// Groups that have been removed, but whose state is kept because they may still have to free
-    /// their keys from a session that other groups go on using.
+    /// The groups that have been removed from this process, but may still need to clean up in the
+    /// store. Their keys may be attached to a session that other groups keep using, and must be
+    /// detached from it.
     departed: Vec<LocalGroupId>,
     /// Whether a task has been spawned that will send the requests that are due.
     sending: bool,

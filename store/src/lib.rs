@@ -138,18 +138,21 @@ pub trait Group: Send + Sync + 'static {
     /// session can serve both.
     fn can_share_session(&self, other: &Self) -> bool;
 
-    /// Called when this group cannot share a session with any existing group, and so starts a new
-    /// set of session-sharing groups.
+    /// Called when this group needs a store session of its own, because it cannot share one with
+    /// any existing group. It becomes the first member of a new class, which is a set of groups
+    /// that share a session.
     ///
-    /// `earlier` counts the existing sets that were started by a group with the same trigger key. A
-    /// backend can use it to keep the names of their liveness checks distinct.
+    /// `earlier` is the number of existing classes whose first member had the same trigger key. A
+    /// backend can use it to give each class's liveness check a distinct name.
     fn begins_class(&mut self, earlier: usize);
 
     /// Called when `other` joins a set of groups that share a session. `self` is the first group of
     /// that set, whose liveness check serves them all.
     fn add_to_class(&self, other: &Self);
 
-    /// Called when `other` leaves a set of groups that share a session. `self` is the first group
-    /// of that set, and may be the same group as `other`.
+    /// Called when the group `other` stops sharing a store session.
+    ///
+    /// `self` is the group for which that session was first set up, and whose liveness check serves
+    /// all groups that share it. `self` and `other` may be the same group.
     fn remove_from_class(&self, other: &Self);
 }

@@ -53,7 +53,9 @@ struct Known {
     problem: Option<String>,
     begun_at: Option<Instant>,
     in_flight: bool,
-    /// When a request last got a response, or when `record_request` last rotated the addresses.
+    /// The start of the current period without a response. If that period gets too long,
+    /// `record_request` switches to the host's next IP address. Both a response and such a switch
+    /// restart the period.
     answered_at: Option<Instant>,
 }
 

@@ -47,8 +47,8 @@ impl Owner {
         format!("refusing to use the trigger key: {whose}; {instead}")
     }
 
-    /// Describes the foreign key as `NotALock`, so that neither the election nor commands write to
-    /// it.
+    /// Builds the `NotALock` details for a trigger key that belongs to another program. The
+    /// election and the CLI commands never write to a key that is reported as `NotALock`.
     fn not_a_lock(&self, key: &str, delete: String) -> NotALock {
         NotALock {
             difference: match self {

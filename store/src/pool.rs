@@ -15,8 +15,8 @@ use vip_base::lock::lock;
 
 use crate::tls::Certificates;
 
-/// How long requests may keep failing before their connections are replaced. No election call waits
-/// longer than this.
+/// How long requests may keep failing before their connections are replaced. The election never
+/// waits longer than this for a response, so a slower connection is of no use to it.
 pub(crate) const USELESS_AFTER: Duration = Duration::from_secs(2);
 
 /// Returns an HTTP client builder with the settings common to all clients. The client can use TLS
@@ -51,8 +51,8 @@ pub struct Pool {
 #[derive(Clone)]
 pub struct Connections {
     pub client: Client,
-    /// Whether the pool discarded its failing connections and created these in the very call that
-    /// returned this value. It is false for later requests.
+    /// True if the old connections kept failing, and the pool has just replaced them with these.
+    /// Only the one request that triggered the replacement sees `true`.
     pub(crate) are_replaced: bool,
     record: Arc<Mutex<Record>>,
 }
@@ -66,8 +66,10 @@ struct Record {
     recovery: Option<Arc<Notify>>,
 }
 
-/// A guard for a request in flight. When dropped, it records a failure, unless any request on the
-/// same connections has succeeded since this one was sent.
+/// A drop guard that tracks one request in flight, so that the pool can detect broken connections.
+///
+/// Dropping it counts as a failure, unless some request on the same connections has succeeded since
+/// this request was sent.
 pub struct Waiting(Option<(Instant, Arc<Mutex<Record>>)>);
 
 impl Pool {

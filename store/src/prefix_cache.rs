@@ -54,8 +54,8 @@ struct Group<C> {
     /// How many groups of this process use this trigger key.
     members: usize,
     key: Option<Known<C>>,
-    /// The index of the trigger key's last change, according to the listings; 0 before the first
-    /// listing.
+    /// The store index at which the group's lock key (the trigger key) last changed; 0 until the
+    /// prefix has been read for the first time.
     key_at: u64,
     below: Vec<Known<C>>,
     below_at: u64,
@@ -82,8 +82,11 @@ struct Known<C> {
 pub(crate) struct Update<'a, L> {
     index: u64,
     source: Source,
-    /// The listed keys, sorted by group. For the prefix `vip/`, the key `vip/web/drain/a` becomes
-    /// `("web", true, key)`. The flag is false for the trigger key `vip/web` itself.
+    /// The keys that the store returned, sorted by group, as `(group name, is_below, key)`.
+    ///
+    /// `is_below` is true for a key nested under the group's own key. For example, with the prefix
+    /// `vip/`, the key `vip/web` yields `("web", false, ..)`, and `vip/web/drain/a` yields
+    /// `("web", true, ..)`.
     entries: Vec<(&'a str, bool, &'a L)>,
     /// The last group that was updated.
     last: Option<String>,
@@ -115,8 +118,10 @@ impl<'a, L: ListedKey> Update<'a, L> {
     }
 }
 
-/// Returns the keys of `group`, each with whether it is below the trigger key. `entries` must be
-/// sorted by group name.
+/// Returns the keys in `entries` that belong to `group`. `entries` must be sorted by group name.
+///
+/// Each key comes with a flag: false for the group's own key, such as `vip/web`, and true for a key
+/// nested under it, such as `vip/web/drain/a`.
 fn entries_of<'a, L>(
     entries: &[(&'a str, bool, &'a L)],
     group: &str,
@@ -180,7 +185,8 @@ impl<C: Clone + PartialEq> PrefixCache<C> {
         self.groups.len()
     }
 
-    /// Estimates the number of hosts, as the largest number of keys below any one trigger key.
+    /// Estimates the number of hosts, from the group with the most keys. Each host registers itself
+    /// by writing keys under its group's key, so the key count grows with the number of hosts.
     pub(crate) fn hosts(&self) -> usize {
         let counts = self.groups.values().map(|group| group.below.len());
         counts.max().unwrap_or_default()
@@ -242,7 +248,8 @@ impl<C: Clone + PartialEq> PrefixCache<C> {
         (group.map_or(1, |group| group.key_at), content)
     }
 
-    /// Returns the index of the last change below the trigger key; 0 if nothing is known about it.
+    /// Returns the store index of the last change to any key under `<key>/`, or 0 if the cache has
+    /// no data for that group.
     pub(crate) fn below_at(&self, key: &str) -> u64 {
         self.group(key).map_or(0, |group| group.below_at)
     }

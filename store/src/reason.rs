@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
-/// The minimum interval between store writes that only change a reason's wording. A health check
-/// may print different output on every run.
+/// A host publishes in the store why it cannot lead. If only the wording of that reason changes,
+/// the host republishes it at most this often. The reason may quote a health check's output, which
+/// can differ on every run.
 const REWORDED_AFTER: Duration = Duration::from_secs(10);
 
 /// Returns whether a host must republish its reason for being unable to lead. `written` is the
@@ -37,8 +38,8 @@ pub struct NotLeadingReason {
 pub struct HostReason {
     /// The host's trigger value (its name in the group).
     pub host: String,
-    /// The trigger key of the group that this status is for. A daemon with several groups may
-    /// publish it for only one of them.
+    /// The name (trigger key) of the group that this status is for. A daemon that runs several
+    /// groups may have published a status for only one of them.
     pub group: String,
     /// Whether the host's daemon is running, according to its liveness check in the store.
     pub is_alive: bool,

@@ -14,10 +14,12 @@ const MAX_NODE: usize = 256;
 /// The maximum number of characters of untrusted text that a message quotes.
 pub(crate) const SHOWN: usize = 200;
 
-/// Checks a session id.
+/// Validates a session ID that the store has sent.
 ///
 /// # Errors
-/// What is wrong with the id, for an operator.
+///
+/// Returns a message for the operator if the ID is empty, too long, or contains anything but
+/// visible ASCII characters.
 pub(crate) fn session(text: &str) -> Result<SessionId, String> {
     let fits = (1..=MAX_SESSION).contains(&text.len());
     if fits && text.bytes().all(|byte| byte.is_ascii_graphic()) {

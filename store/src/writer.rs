@@ -14,8 +14,8 @@ use crate::connection::{BindingSettings, Published};
 use crate::entries;
 use crate::explanation::unavailable;
 
-/// The settings and state of the host that makes a change, from which the written keys and contents
-/// are built.
+/// This host's settings and state, as needed to build the keys and values that it writes to the
+/// store.
 #[derive(Clone, Copy, Debug)]
 pub struct Writer<'a> {
     /// The trigger key, without a leading slash.
@@ -86,7 +86,8 @@ impl<'a> Writer<'a> {
     }
 }
 
-/// The keys and the content of one change.
+/// The key names and the value that are needed to carry out one `Change`, a write to the store that
+/// the election has requested.
 pub(crate) struct Texts {
     /// A description of the change for error messages, which show it as "cannot {activity}".
     pub(crate) activity: String,

@@ -182,9 +182,9 @@ impl<'a> Scripts<'a> {
         });
         process.note("converted to a `health-command`; for a systemd service, use `health-unit`, which does not need root");
         self.need_root(process);
-        // keepalived may ignore a tracked script that has a weight, but always runs a process
-        // check. So only decide whether the weight applies: a sync group's weight does not if one
-        // of its instances has priority 255.
+        // keepalived always runs a process check, so always convert it. (A tracked script with a
+        // weight, in contrast, may be ignored.) The check's weight is another matter: a weight that
+        // is set on a sync group has no effect if one of the group's instances has priority 255.
         let is_weighted = weight.is_set && (is_instance(part) || !self.has_owner());
         Some(
             Check {
@@ -287,8 +287,10 @@ fn chained_command<'a>(checks: impl Iterator<Item = &'a Check<'a>>) -> String {
     )
 }
 
-/// Warns if a check's `block` is defined after the `line` that tracks it. keepalived ignores such a
-/// forward reference, so the check may have been failing unnoticed for years.
+/// Warns if a check's definition (`block`) comes after the `line` that tracks it.
+///
+/// keepalived silently ignores such a check, but vip-elector will run it. The check may have been
+/// broken for years without anyone noticing.
 fn warn_if_defined_late(line: &Directive, block: &Directive) {
     if block.order > line.order {
         let (kind, name) = (block.word(0), block.word(1));

@@ -15,8 +15,10 @@ use crate::setup::membership::Member;
 use crate::setup::site::{FORMAT, JoinFile, Machine, Site};
 use crate::setup::{certificates, system};
 
-/// Returns the equivalent of this machine's `.join` file, without the groups, and the etcd members
-/// that the other machines list.
+/// Reconstructs this machine's `.join` file from the installed files. The result contains no
+/// groups.
+///
+/// Also returns etcd's members, as reported by the other machines.
 pub(super) async fn read() -> anyhow::Result<(JoinFile, Vec<Member>)> {
     let mut join = from_files()?;
     certificates::check(&join)?;

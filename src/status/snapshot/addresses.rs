@@ -38,12 +38,12 @@ impl Snapshot {
         self.held && !lock(&self.others).leaves_out(address)
     }
 
-    /// Returns the VIPs for which this host should write a "served" record to the store: those that
-    /// are up, and have neither that record nor a removal marker.
+    /// Returns the VIPs that this host should record in the store as served by the group. These are
+    /// the VIPs that are up, and are not yet recorded as served or as removed.
     ///
-    /// A leader returns its own VIPs. A standby returns the leader's VIPs if the leader's report
-    /// shows that it adds new VIPs without probing them first, because such a leader may not write
-    /// the records itself.
+    /// A leader records its own VIPs. A standby normally records none. The exception is a leader
+    /// whose report shows that it adds new VIPs without probing them first. Such a leader may not
+    /// write the records, so the standby writes them instead.
     pub(crate) fn unrecorded_addresses(&self) -> Vec<IpAddr> {
         let Some(read) = self.entries.as_deref() else {
             return Vec::new();
@@ -69,16 +69,19 @@ impl Snapshot {
         held
     }
 
-    /// Returns the newly configured VIPs for which this host has yet to write a "not served" record
-    /// to the store.
+    /// Returns the newly configured VIPs that this host has yet to record in the store as "not
+    /// served". Such a record tells the other hosts that the VIP is configured, but that the group
+    /// has not brought it up.
     pub(crate) fn unserved_addresses(&self) -> Vec<IpAddr> {
         let others = lock(&self.others);
         let new = others.new_addresses();
         [&new.unserved[..], &new.contested].concat()
     }
 
-    /// Returns whether the group's set of VIPs may have changed: this host has a newly configured
-    /// VIP, or the store already tracks which VIPs the group serves.
+    /// Returns whether the group needs records in the store of which VIPs it serves.
+    ///
+    /// It does if this host has a newly configured VIP. It also does if such records exist already,
+    /// since they must be kept up to date.
     pub(crate) fn has_changed_addresses(&self) -> bool {
         !lock(&self.others).new_addresses().all.is_empty()
             || self.entries.as_deref().is_some_and(has_records)
@@ -95,8 +98,8 @@ impl Snapshot {
             return Vec::new();
         };
         let mut named = read.vips.of(&holder.session).to_vec();
-        // The leader publishes all of its configured VIPs, including new ones that it has not added
-        // yet. Exclude those, which the store records as not served.
+        // The leader publishes all of its configured VIPs, even new ones that it has not added yet.
+        // The store records those new VIPs as "not served", so use the records to filter them out.
         if named.len() > 1 {
             named.retain(|address| was_held(read, *address) != Some(false));
         }

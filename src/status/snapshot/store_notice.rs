@@ -1,8 +1,11 @@
-//! Pure: lets a leader that cannot reach the store notify the other hosts directly.
+//! Pure: lets a leader tell the other hosts by UDP that it cannot reach the store.
 //!
-//! Such a leader cannot write its report, and the store keeps showing its lock for up to twice the
-//! TTL. So it sends a [`Message::ProbeReport`] datagram about its own session. The election ignores that
-//! datagram, also in version 0.8; only the verdict uses it.
+//! They could not learn this from the store. The leader cannot write its status there, and the
+//! store keeps showing its lock for up to twice the TTL. So the leader sends them a
+//! [`Message::ProbeReport`] datagram about its own session.
+//!
+//! The receivers use that datagram only to report whether a failover would work. It has no effect
+//! on the election, not even on hosts that run version 0.8.
 
 use std::time::Duration;
 

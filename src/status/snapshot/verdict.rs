@@ -117,8 +117,8 @@ impl Snapshot {
         report
     }
 
-    /// Returns the error, if any, that keeps this host from using the keys below the trigger key,
-    /// where the candidates register.
+    /// Returns the error, if any, that keeps this host from accessing the store keys in which hosts
+    /// register as candidates, such as `<trigger key>/candidates/HOST`.
     fn without_entries(&self) -> Option<&String> {
         self.status.lost.get(&Feature::Candidates)
     }
@@ -164,9 +164,11 @@ impl Snapshot {
         rest
     }
 
-    /// Returns whether this host is a bystander to a leader that has lost its lock but may still
-    /// serve the VIP. That is, this host neither extends that leader's lease nor is about to take
-    /// over. `status` is the status that is about to be published.
+    /// Returns whether this host can only wait, because the leader has lost its lock but may still
+    /// serve the VIP.
+    ///
+    /// This is false if this host is extending that leader's lease, or is about to take over.
+    /// `status` is the status that is about to be published.
     pub(crate) fn waits_for_lost_leader(&self, status: &Status) -> bool {
         let terms = &self.about.lease_params;
         let is_guarded = matches!(self.lock, Some(LockState::Abandoned { list: Some(_), .. }));
@@ -199,9 +201,10 @@ impl Snapshot {
             self.role == Role::Leader || live.any(|host| host.session == *session)
         });
         let stored = HostReport::stored(entries, &self.about.value);
-        // As an exception, a drained or unfit host may write in order to report a VIP that
-        // vip-manager has left on it, or to clear that report. It needs other proof that the
-        // trigger key is ours: its earlier report, or its registration below `hosts/`.
+        // A drained or unfit host normally writes no report. It may write one to announce that
+        // vip-manager has left the VIP on it, or to withdraw that announcement. It must still be
+        // sure that the trigger key is not another program's. So the store must already contain its
+        // earlier report, or its registration below `hosts/`.
         let has_stray_vip = self.stray_vip(checks).is_some();
         let must_update =
             |stored: &HostReport| has_stray_vip || stray_vip::reasons_in(stored).next().is_some();
@@ -375,9 +378,9 @@ impl Snapshot {
     /// Returns the candidate or witness entry that another machine has registered under this host's
     /// name, if any.
     ///
-    /// The election detects a duplicate name by comparing heartbeat addresses. That fails if a
-    /// host's file was copied with the other host's `peer-listen`, which leaves it without an
-    /// address. So this function compares machine IDs.
+    /// The election detects a duplicate name by comparing heartbeat addresses, but a host may have
+    /// no such address. That happens if its config file was copied from another host, with
+    /// `peer-listen` still set to that host's IP. So this function compares machine IDs.
     fn same_name_entry(&self, own_machine: &str) -> Option<&Candidate> {
         let (entries, name) = (self.entries.as_deref()?, &self.about.value);
         let mut live = entries.candidates.iter().chain(&entries.witnesses);
@@ -385,8 +388,8 @@ impl Snapshot {
             if entry.value != *name || self.status.session.as_ref() == Some(&entry.session) {
                 return false;
             }
-            // The entry may lack a machine ID, which is published there only if the host extends
-            // other leaders' leases (vouching). Take the ID from the host's report in that case.
+            // A host with vouching disabled leaves its machine ID out of its registration. In that
+            // case, take the ID from the status report that the same session has written.
             let machine = entry.machine.map(|id| id.to_string()).or_else(|| {
                 let report = HostReport::stored(entries, name)?;
                 report

@@ -84,9 +84,10 @@ pub(crate) struct Patroni {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", default)]
 pub struct HostReport {
-    /// The session of the daemon that wrote this report. The report stays in the store after the
-    /// daemon exits, so readers trust it only while this session still holds the lock or the host's
-    /// candidate or witness key.
+    /// The ID of the store session of the daemon that wrote this report.
+    ///
+    /// A report stays in the store after its daemon exits. Readers use the ID to detect such a
+    /// stale report: the session must still hold the lock, or the host's candidate or witness key.
     pub(crate) session: String,
     /// When the report was written, in Unix seconds. Other hosts use its age to detect a daemon
     /// that can no longer write to the store, because such a daemon may still keep its session.
@@ -251,9 +252,11 @@ impl<'a> VerdictFacts<'a> {
         servers.filter(|server| !taken.contains(server)).collect()
     }
 
-    /// Returns whether messages may suggest `vip-elector retire` for a host that is gone. They must
-    /// not if the host runs a member of the etcd that `join` installs: that member counts towards
-    /// the quorum, and must be replaced instead.
+    /// Returns whether messages may advise the operator to run `vip-elector retire` for a host that
+    /// is gone.
+    ///
+    /// That advice is wrong if the host is one of the etcd servers that `vip-elector join` has set
+    /// up. The server still counts towards etcd's quorum, so the machine must be replaced instead.
     pub(crate) fn may_retire(&self, host: &str) -> bool {
         !self.store.is_private
             || matches!(self.servers, Some(Ok(_)))

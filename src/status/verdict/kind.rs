@@ -10,8 +10,11 @@ pub(super) struct Rules {
     /// Whether the repair advice is [delayed](super::repair_delay) until the problem has persisted.
     /// True for problems that are inferred from missing replies, which may be transient.
     pub(super) waits: bool,
-    /// Another kind whose timer also measures how long this problem has lasted. One fault may show
-    /// up as several kinds in succession, and that must not restart the delay before repair advice.
+    /// Another kind of problem that counts as the same problem when measuring how long it has
+    /// lasted.
+    ///
+    /// Repair advice is shown only after a problem has lasted for a while. One fault may show up
+    /// first as one kind and then as another, and that must not restart the clock.
     pub(super) shares_timer_with: Option<Kind>,
     /// The kinds that are mere symptoms of this one, and are hidden while it is present.
     pub(super) hides: &'static [Kind],
@@ -109,8 +112,8 @@ kinds! {
     LockedOut => Certificate.rules().hides(&[Certificate, StoreSilent, StoreTrouble, StoreQuorum]),
     MemberDown => StoreQuorum.rules().hides(&[StoreQuorum]),
     DaemonDown => NoStandby.rules(),
-    /// The disk of the private etcd is filling up. This hides the daemon's less detailed
-    /// `DiskFull`.
+    /// The disk is filling up on a server of the etcd cluster that `join` has installed. The
+    /// daemon's less detailed `DiskFull` is not shown in addition.
     DiskFills => StoreTrouble.rules().hides(&[DiskFull]),
     FailsLater => StoreTrouble.rules(),
 }

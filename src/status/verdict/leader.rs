@@ -169,8 +169,8 @@ fn of_lock(facts: &VerdictFacts<'_>, election: Election<'_>) -> Reason {
     next_leader(facts, election, why)
 }
 
-/// Returns the reason for a group without a leader, with a remedy that depends on whether any host
-/// could take over. `why` describes what happened to the lock.
+/// Builds the problem to report when a group has no leader. The suggested remedy depends on whether
+/// any host could take over. `why` describes what happened to the lock.
 fn next_leader(facts: &VerdictFacts<'_>, election: Election<'_>, why: &str) -> Reason {
     let (daemon, state) = (facts.daemon, election.lock);
     if !election.entries.candidates.is_empty() {

@@ -22,9 +22,11 @@ impl From<Effect> for Kind {
 }
 
 impl Verdict {
-    /// Returns whether a problem that a command has found on its own machine is consistent with
-    /// this verdict. The finding can be wrong: an etcd member that has just crashed may be back, or
-    /// the daemon may run outside its systemd unit.
+    /// Returns whether this verdict is consistent with a `problem` that a CLI command has found by
+    /// inspecting its own machine.
+    ///
+    /// This cross-check is needed because the inspection can be wrong. For example, an etcd member
+    /// that has just crashed may be running again, or the daemon may run outside its systemd unit.
     pub(crate) fn agrees_with(&self, problem: &EtcdProblem, has_daemon: bool) -> bool {
         let of_store = [Kind::StoreQuorum, Kind::StoreSilent, Kind::StoreTrouble];
         let mut all = self.reasons_and_notes();
@@ -37,8 +39,11 @@ impl Verdict {
         }
     }
 
-    /// Adds this machine's problems to the verdict, ahead of their consequences, and hides their
-    /// symptoms.
+    /// Adds the `problems` found on this machine to the verdict, as root causes, and removes the
+    /// reasons that are merely their symptoms.
+    ///
+    /// A problem that already has an effect is inserted ahead of the existing reasons. One that
+    /// will only cause trouble later is appended.
     pub(crate) fn explain_by(&mut self, problems: &[EtcdProblem], is_store_unreachable: bool) {
         // If the verdict is `Unknown`, give the added problems that severity too. `AtRisk` would
         // imply that the VIP is served.
@@ -105,11 +110,12 @@ impl Verdict {
         self.rank();
     }
 
-    /// Adjusts the verdict after the store has refused this command: replaces "check again in a few
-    /// seconds" with advice about credentials.
+    /// Adjusts the verdict after the store has refused this CLI command: replaces "check again in a
+    /// few seconds" with advice about credentials.
     ///
-    /// The real advice normally appears once the daemon has seen the problem for a while. That
-    /// never happens if only the command is refused.
+    /// Checking again would not help. The verdict normally switches to specific advice once the
+    /// daemon has seen a problem for a while. But if the store refuses only the command, the daemon
+    /// never sees the problem.
     pub(crate) fn explain_refusal(&mut self) {
         for reason in &mut self.reasons {
             if reason.is(Kind::StoreSilent) && reason.postponed.take().is_some() {

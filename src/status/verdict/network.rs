@@ -24,8 +24,9 @@ pub(crate) struct NetworkReport {
     pub(crate) macs: Vec<String>,
     pub(crate) address: Option<IpAddr>,
     pub(crate) service_port: Option<u16>,
-    /// Whether `service_port` was inferred from the health check instead of being configured. An
-    /// inferred port is probed only at the hosts' own addresses, never at the VIP.
+    /// True if the option `service-port` is not set, so that `service_port` was taken from the
+    /// health check. In that case the port is probed only at the hosts' own addresses, never at the
+    /// VIP.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_health_port: bool,
     /// Whether the service appears to listen at `address` and `service_port`. False if even the
@@ -117,9 +118,12 @@ pub(super) fn evaluate(
         of_standby.passes_to(leader),
         of_leader.and_then(|report| report.passes_to(standby)),
     ];
-    // The port check is pending if the leader has not probed the standby yet. It is also pending if
-    // the leader's probe has failed but the standby has not reported its port as blocked, which it
-    // does after reading the leader's result.
+    // The leader tests whether it can connect to the standby's service port. There is no final
+    // result yet in two cases:
+    //
+    // - The leader has not tried yet.
+    // - The leader has failed to connect, but the standby has not yet read that result and reported
+    //   its own port as blocked.
     let is_pending = of_leader.is_some_and(|report| !report.passes.contains_key(standby))
         || of_standby.listens && directions == [Some(true), Some(false)] && !of_standby.is_closed;
     if of_standby.service_port.is_none() {

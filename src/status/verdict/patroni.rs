@@ -91,8 +91,9 @@ fn no_follower(is_chosen: bool, has_address: bool) -> Reason {
     state.because(Kind::NoFollower, what, remedy)
 }
 
-/// Adds the reasons about other members' daemons that do not reply, and about this host's daemon.
-/// `own` is this host's member name.
+/// Adds to `reasons` any problems with the vip-elector daemons on the Patroni members: other
+/// members' daemons that do not reply, and problems of the local daemon. `own` is this host's
+/// member name.
 fn add_followers(
     facts: &VerdictFacts<'_>,
     daemon: &GroupReport,

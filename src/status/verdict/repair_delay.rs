@@ -17,9 +17,12 @@ use crate::status::GroupReport;
 /// which a dead host drops out of its group.
 pub(crate) const REPAIR_DELAY: Duration = Duration::from_secs(10);
 
-/// The advice that is shown until a problem has lasted long enough for repair advice. Only the
-/// daemon measures that time, so it never elapses for a problem that only a command sees. The text
-/// therefore points to `doctor`, which gives advice at once.
+/// The placeholder that is shown instead of repair advice while a problem is new and may be
+/// transient.
+///
+/// Only the daemon tracks how long a problem has lasted. If only a CLI command sees the problem,
+/// this placeholder is never replaced. That is why it mentions `doctor`, which gives advice at
+/// once.
 const CHECK_AGAIN: &str = "this may be temporary; check again in a few seconds, and run \
     `vip-elector doctor` if it persists";
 

@@ -35,8 +35,9 @@ pub(crate) struct ServerFaults {
 impl ServerFaults {
     /// Extracts the faults from one health check of the store.
     ///
-    /// A single check cannot tell a slow disk from one slow flush. So if the local `daemon`'s
-    /// results are given, a server is considered slow only if they show a fault, too.
+    /// A single check cannot tell a slow disk from one slow flush. So the caller may pass in
+    /// `daemon` the faults that the local daemon has found. A server then counts as slow only if
+    /// the daemon has also found a fault on that server.
     pub(crate) fn of(health: &StoreHealth, daemon: Option<&Self>) -> Self {
         let voters = health.servers.voters.iter();
         let silent = voters.filter(|server| {
@@ -76,8 +77,9 @@ impl ServerFaults {
         let (mut broken, mut untried) = (BTreeSet::new(), BTreeSet::new());
         for (place, &one) in up.iter().enumerate() {
             for &other in &up[..place] {
-                // Trust the store if both ends report a lost peer, even if the port is open: the
-                // servers may be rejecting each other's certificates.
+                // If both of these store servers report a lost connection to a peer, treat the link
+                // between them as broken. Do so even if our probe found the port open: the servers
+                // may be rejecting each other's certificates.
                 let both_lost_peer =
                     health.disconnected.contains(one) && health.disconnected.contains(other);
                 let link =
@@ -147,9 +149,10 @@ impl ServerFaults {
         });
         let (deaf, sound): (Vec<_>, Vec<_>) =
             left.partition(|server| self.deaf.contains(&server.name));
-        // Servers that have lost a peer normally do not count towards the quorum. But if there are
-        // exactly two, they are the ends of one broken link, so count one of them: either can form
-        // a quorum with the rest.
+        // `self.deaf` lists the servers that have lost the connection to another server. They
+        // normally do not count towards the quorum. But if it lists exactly two servers, only the
+        // link between those two is broken. Either of them can still form a quorum with the rest,
+        // so count one.
         let one_end = usize::from(self.deaf.len() == 2 && !deaf.is_empty());
         2 * (sound.len() + one_end) > servers.voters.len()
     }

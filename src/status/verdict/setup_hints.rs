@@ -61,9 +61,10 @@ pub(super) fn next_setup_step(facts: &VerdictFacts<'_>, election: Election<'_>) 
         );
         return Some(Unknown.because(Kind::HalfSetUp, format!("{begin}; {what}"), remedy + or));
     }
-    // Look for another host that runs vip-elector but cannot lead, and suggest that keepalived has
-    // the VIP there. This is a guess: a daemon does not read why other hosts cannot lead, and a
-    // witness does not even probe the VIP.
+    // Look for another host that runs vip-elector but cannot lead. During a migration, the likely
+    // cause is that keepalived still holds the VIP on that host, so the hint says that. We cannot
+    // verify it: a daemon does not read why other hosts cannot lead, and a witness does not even
+    // probe the VIP.
     let is_own = |host: &str| facts.own == Some(host);
     let is_witness = election
         .entries

@@ -65,9 +65,9 @@ pub(super) fn evaluate(
             let what = format!("port, firewall and hooks of {standby}");
             verdict.unchecked.push(what);
         } else if !is_reporting && has_reported(standby) && shares_reports {
-            // The standby's stored report is from an earlier session, so the host has just
-            // restarted or been resumed. Treat its network checks as pending until it writes a new
-            // report.
+            // This standby has a report in the store, but wrote it under an earlier session. So it
+            // has just been restarted or resumed. Show its network checks as pending until it
+            // writes a new report.
             verdict.push(network::awaits_answer(standby));
         }
     }
@@ -127,8 +127,9 @@ fn failover_time(
             let round = store.election / 2;
             return list.lock_delay.max(round) + round + TAKEOVER_ALLOWANCE;
         }
-        // Fast takeover is available now, but one late heartbeat reply from a peer disables it. So
-        // assume the slower path: detecting the failure, then waiting for the long lock-delay.
+        // Standbys may currently take over without waiting for the leader's session to end. But a
+        // single late heartbeat reply disables that shortcut. So estimate the slower path: the time
+        // to detect the failure, plus the longer of the two lock-delays.
         Some(list) if list.is_direct => DETECTION_ALLOWANCE + lock_delay.max(list.lock_delay),
         Some(list) => election.ttl + list.lock_delay,
         None => election.ttl + lock_delay,
@@ -141,9 +142,12 @@ fn failover_time(
         Some(report) => report.beside_raft_leader,
         None => facts.server_on(leader, reports).is_some(),
     };
-    // The estimate can omit the store's raft election only if two conditions hold. The leader must
-    // not run the raft leader itself. And it must have peers that extend its lease, or losing the
-    // raft leader on any machine would take the VIP down.
+    // Decide whether the estimated failover time must include a raft election in the store. It need
+    // not if both of these hold:
+    //
+    // - The store's raft leader is not on the host that has the VIP, so they do not fail together.
+    // - The host that has the VIP has peers that extend its lease. Without them, losing the raft
+    //   leader on any machine would take the VIP down.
     if list.is_some() && !hosts_raft_leader {
         return wait + TAKEOVER_ALLOWANCE;
     }
@@ -193,8 +197,9 @@ fn add_failing(
     let candidates = entries.candidates.iter();
     let demoted = candidates.filter(|entry| is_demoted(entry.priority));
     let mut hosts = BTreeSet::from_iter(demoted.map(|entry| entry.value.as_str()));
-    // A lowered priority shows which candidates are unhealthy. The leader may not be registered as
-    // a candidate, so check its report as well.
+    // `hosts` now has the unhealthy candidates, which are recognised by the lowered priority that
+    // they publish. That can miss an unhealthy leader, which may not be registered as a candidate.
+    // So also look at the leader's status report.
     if reports.get(leader).is_some_and(|own| own.failing.is_some()) {
         hosts.insert(leader);
     }
@@ -339,8 +344,8 @@ fn evaluate_vouching(
 ) {
     let store = facts.store.title;
     // The following checks test whether peers can keep the leader's lease alive while the store is
-    // unavailable (vouching). Skip them if any host has vouching disabled, because the failover
-    // estimate then already allows for a raft election in the store.
+    // unavailable (vouching). Skip them if any host has vouching disabled. The estimated failover
+    // time then already assumes that the VIP stays down while the store elects a new raft leader.
     if election.live().any(|entry| entry.machine.is_none()) {
         return;
     }

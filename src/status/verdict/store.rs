@@ -213,9 +213,10 @@ fn evaluate_quorum(
     all.len() == 1 && leader.is_none()
 }
 
-/// Records that the store's servers could not be checked, and returns whether the verdict may still
-/// be `Ready`. It may only in Patroni mode, where the daemon's permissions cover only Patroni's
-/// keys.
+/// Records in `verdict` that the store's servers could not be checked.
+///
+/// Returns true if the verdict can be `Ready` nevertheless. That is the case only in Patroni mode,
+/// where the daemon is permitted to read nothing but Patroni's keys.
 fn not_checked(facts: &VerdictFacts<'_>, why: &str, verdict: &mut Verdict) -> bool {
     let title = facts.store.title;
     let what = format!("whether the store's quorum would survive a server failure: {why}");

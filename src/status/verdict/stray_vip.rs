@@ -13,14 +13,16 @@ use super::kind::Kind;
 use super::value::Reason;
 use super::value::State::Down;
 
-/// The interval, in seconds, at which a host rewrites its report while it has a stray VIP.
+/// How often, in seconds, a host rewrites its status report in the store while it still has a VIP
+/// that belongs on another host.
 pub(crate) const RENEWAL_SECS: u64 = 10;
 
 /// How many seconds other hosts believe a report of a stray VIP from a drained or unhealthy host.
 /// Such a host has no session-bound key that would show whether it is still running.
 const VALIDITY_SECS: u64 = 60;
 
-/// Returns the reason that the host with the stray `vip` reports.
+/// Builds the split-brain problem that a host reports if it still has `vip` although another host
+/// leads.
 pub(crate) fn reason(vip: IpAddr) -> Reason {
     Down.because(
         Kind::StrayVip,
@@ -31,17 +33,21 @@ pub(crate) fn reason(vip: IpAddr) -> Reason {
     )
 }
 
-/// Returns the problems in another host's `report` that are about a stray VIP. In JSON they have
-/// only the general split-brain code, `two-holders`. That is enough, because a non-leader publishes
-/// this code only for a stray VIP.
+/// Returns the problems in another host's `report` that say that it still has the VIP without being
+/// the leader.
+///
+/// JSON has no specific code for this problem, so match the general split-brain code,
+/// `two-holders`. A host that does not lead publishes that code for no other reason.
 pub(crate) fn reasons_in(report: &HostReport) -> impl Iterator<Item = &Reason> {
     let reasons = report.reasons.iter();
     reasons.filter(|reason| !report.leads && reason.is(Kind::TwoHolders))
 }
 
-/// Returns the stray VIPs that drained or unhealthy hosts have recently reported. `reports` covers
-/// only the leader, candidates and witnesses, so this reads the remaining reports from the store's
-/// entries.
+/// Returns a problem for each VIP that was left behind on a drained or unhealthy host, if that host
+/// has recently reported it.
+///
+/// The argument `reports` covers only the leader, candidates and witnesses. So this function
+/// searches the other hosts' status reports in `election.entries`.
 pub(super) fn on_unfit_hosts(
     election: Election<'_>,
     leader: &str,

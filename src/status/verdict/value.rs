@@ -221,8 +221,8 @@ impl Verdict {
         self.find(kind).is_some()
     }
 
-    /// Adds, as the first reason, why it is unknown whether the VIP is served. Existing `AtRisk`
-    /// reasons become `Unknown`.
+    /// Records that we cannot tell whether the VIP is up. The explanation, `what`, becomes the
+    /// verdict's first reason. Existing `AtRisk` reasons become `Unknown`.
     pub(super) fn mark_unknown(&mut self, kind: Kind, what: &str, remedy: &str) {
         self.drop_risks();
         self.reasons.retain(|reason| !reason.is(kind));
@@ -251,9 +251,9 @@ impl Verdict {
         let is_service_unknown =
             |reason: &Reason| reason.state == State::Unknown && reason.is_any(OF_SERVICE);
         if self.reasons.iter().any(is_service_unknown) {
-            // List an unreachable store first, ahead of "no neighbour replies". If all other
-            // machines of a site are off, this host sees both problems, but its own network port is
-            // fine.
+            // If all other machines of a site are off, this host reports both "the store is
+            // unreachable" and "no neighbour replies". List the store first. The other message
+            // would send the operator to check this host's network connection, which is fine.
             let is_cause =
                 |reason: &Reason| reason.state == State::Unknown && reason.is(Kind::StoreSilent);
             self.reasons
@@ -326,8 +326,9 @@ pub(crate) fn check_line(all: &[(String, Verdict)]) -> (String, u8) {
             more.len()
         ),
     };
-    // The line describes only the worst group, but also mention a manually added VIP in any other
-    // group. The operator must remove that VIP before following any advice to power on a host.
+    // This one-line summary normally describes only the worst group. Make an exception for a
+    // manually added VIP in any other group. The operator must remove that VIP before following any
+    // advice to power on a host.
     let mut others = all.iter().filter(|(other, _)| other != group);
     if let Some(manual) = others.find_map(|(_, verdict)| verdict.find(Kind::ByHand)) {
         what += &format!("; also, {manual}");

@@ -123,9 +123,12 @@ impl<K: KernelFence> Keeper<K> {
             .send_replace(Some(format!("{REMOVED}, and it cannot be restored: {why}")));
     }
 
-    /// Deletes the nftables entries of the VIPs whose packets must not be dropped, because a
-    /// reloaded ruleset may have brought them back. This cannot undo a concurrent request to add
-    /// such an entry, since that request runs later on this same thread.
+    /// Deletes the nftables entries of the VIPs in `exempt`, which are gone from this host or must
+    /// work without a lease in nftables. Reloading a saved ruleset may have brought these entries
+    /// back.
+    ///
+    /// There is no race with a VIP that is just being added to nftables again. That request is
+    /// handled later by this same thread, so its entry is added after the deletion.
     fn keep_exempt_out(&self) {
         let exempt = lock(&self.leases).exempt.clone();
         for address in exempt {

@@ -1,4 +1,5 @@
-//! Applier: the desired state of this process's VIPs in the fence, shared by all threads.
+//! Applier: tracks when the lease of each of this process's VIPs ends, and so when nftables must
+//! start to drop the VIP's packets. All threads share this state.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -45,7 +46,8 @@ pub(super) struct FencedLease {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Stage {
     Outside,
-    /// An earlier process added the VIP to the fence.
+    /// An earlier daemon process has created the nftables entry that drops the VIP's packets when
+    /// its lease ends.
     Inherited,
     Requested,
     /// The kernel has acknowledged the VIP's permanent nftables entry, which drops the VIP's

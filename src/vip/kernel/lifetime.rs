@@ -70,9 +70,11 @@ impl Request {
             && given.needs_fence == self.chosen().is_some()
     }
 
-    /// Returns how far the lease can be extended without refreshing the VIP's current lifetime,
-    /// `given`. A lease that ends before the returned time needs no refresh. This assumes that
-    /// future leases are as long as the current one.
+    /// Returns the limit up to which the leader's lease can be extended without also updating the
+    /// VIP's `valid_lft` in the kernel.
+    ///
+    /// `given` is the `valid_lft` that was last set. The calculation assumes that future leases are
+    /// as long as the current one.
     pub(super) fn covered_until(self, given: AppliedLifetime) -> Timestamp {
         let KernelLifetime::MutedAt(end) = self.lifetime else {
             return Timestamp::ZERO;
@@ -81,11 +83,12 @@ impl Request {
         at_renewal.map_or(given.end(), |end| end.min(given.end()))
     }
 
-    /// Returns when the lifetime `given` must next be refreshed; `None` unless the option
-    /// `address-lifetime` applies.
+    /// Returns when the VIP's `valid_lft`, last set as `given`, must next be refreshed; `None`
+    /// unless the option `address-lifetime` applies.
     ///
-    /// Refreshes fall on multiples of half that option since boot: for 10 s, on every fifth second.
-    /// So all VIPs are refreshed together, and programs that watch addresses are woken rarely.
+    /// The refresh interval is half of `address-lifetime`, and is aligned to the boot time. For
+    /// example, with 10 s, refreshes are due 5 s, 10 s, 15 s and so on after boot. So all VIPs are
+    /// refreshed together, and programs that watch addresses are woken rarely.
     fn due(self, given: AppliedLifetime) -> Option<Timestamp> {
         let half = self.chosen()? / 2;
         let passed = given

@@ -1,5 +1,5 @@
-//! Applier: probes an IP address with a UDP datagram, where ARP or NDP is impossible or not
-//! permitted.
+//! Applier: sends a UDP datagram to find out whether any machine has a given IP address. This is
+//! the fallback where ARP or NDP is impossible or not permitted.
 
 use std::io::{self, ErrorKind};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};

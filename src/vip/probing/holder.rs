@@ -60,8 +60,11 @@ impl ProbeSender {
         replies
     }
 
-    /// Tests whether a ping in a broadcast frame, sent on the VIP's interface, gets a reply from
-    /// `host`. VIPs are probed in the same way, so this shows whether a probe could find one there.
+    /// Tests whether `host` replies to a ping that is sent in a broadcast frame on the VIP's
+    /// interface.
+    ///
+    /// We use the same kind of ping to find out who has a VIP. So a reply shows that we would
+    /// notice if `host` had the VIP.
     pub(crate) async fn reaches(&self, vip: &Vip, host: IpAddr) -> bool {
         let sockets = self.ping_sockets();
         // Try twice, since a frame may be lost.
@@ -78,8 +81,8 @@ impl ProbeSender {
         false
     }
 
-    /// Runs one round of probes. They are all sent at once, because the VIPs may be moving between
-    /// hosts.
+    /// Runs one round of probes. They are all sent at once, so that the replies describe the same
+    /// moment even if the VIPs are moving between hosts.
     async fn round(
         &self,
         holder_probe: &mut HolderProbe,

@@ -27,8 +27,9 @@ pub(super) const COMMAND_TRIES: u32 = 3;
 /// The purpose of a probe, which determines its rate limit, retries and strictness.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ProbeMode {
-    /// The first check that a VIP is unused, by a host that is about to lead a group that has never
-    /// had a leader.
+    /// Before a new group gets its first leader, a host checks that no other machine uses the VIP.
+    /// This mode is for the first such probe. It has a rate limit separate from `Routine`, so that
+    /// repeated probes do not delay it.
     Urgent,
     /// A repeated check that a VIP is unused, while this host waits to lead a group that has never
     /// had a leader.
@@ -85,9 +86,12 @@ impl ProbeSender {
             return Ok(None);
         }
         let [first, second] = far_from(address, &is_vip);
-        // Detect proxies by asking for two unrelated IPs: a machine that replies for both is a
-        // proxy. In strict mode, skip this test unless an ARP probe from 0.0.0.0 was sent, since
-        // only that probe reveals a proxy that also really has the VIP.
+        // Detect proxy ARP or NDP by asking for two unrelated IPs. A machine that replies for both
+        // is a proxy, and its reply for the VIP is ignored.
+        //
+        // That could hide a proxy that also has the VIP configured on itself. Only an ARP probe
+        // from 0.0.0.0 reveals such a machine. `Strict` mode must not miss it, so in that mode,
+        // test for proxies only if that probe was sent (`probes`).
         let should_probe = |other| !is_vip(other) && (probes || mode != ProbeMode::Strict);
         let (for_own, for_first, for_second) = tokio::join!(
             send_probe(

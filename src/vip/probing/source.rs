@@ -33,9 +33,11 @@ pub(crate) fn own_or_borrowed(
     best(all, target, is_vip)
 }
 
-/// Returns one of the interface's IPs that no other machine should have. It can be used to detect
-/// proxies, since only a proxy would reply for it. A /32 or /128 is never chosen, because several
-/// hosts may share it.
+/// Returns one of the interface's IPs that no other machine should have. A /32 or /128 is never
+/// chosen, because several hosts may share it.
+///
+/// This IP is used to detect proxy ARP or proxy NDP: a machine that replies for it is replying for
+/// an address that it does not have.
 pub(crate) fn unique(
     tables: &Tables,
     interface: u32,

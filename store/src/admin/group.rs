@@ -57,8 +57,9 @@ pub enum Ownership {
         /// Advice on what the operator should do instead of using this key.
         instead: &'static str,
     },
-    /// The owner is unknown. Patroni's leader key is recognised by the `initialize` and `config`
-    /// keys next to it, and this client may not read those.
+    /// We cannot tell whether the trigger key belongs to Patroni. Patroni's leader key is
+    /// recognised by the `initialize` and `config` keys next to it, but this client lacks the
+    /// permission to read them.
     Hidden {
         /// The missing permissions, in the store's ACL syntax.
         rights: Vec<String>,

@@ -44,8 +44,11 @@ pub struct Instance {
     pub since: Option<String>,
     /// Why the daemon cannot lead; `None` if it reports no reason or an empty one.
     pub not_leading: Option<NotLeadingReason>,
-    /// Whether neither the daemon's liveness check nor its node's `serfHealth` check is critical.
-    /// Both are needed, because the liveness check of an unreachable node keeps its last state.
+    /// Whether the daemon is alive according to Consul: neither its liveness check nor its node's
+    /// `serfHealth` check is critical.
+    ///
+    /// The liveness check alone would not be enough, because it keeps its last state when the node
+    /// becomes unreachable.
     pub alive: bool,
 }
 
@@ -72,7 +75,8 @@ pub struct Check {
 pub enum CheckState {
     /// The check passes.
     Passing,
-    /// Something is wrong, but no session is invalidated.
+    /// The check reports a problem. Unlike with `Critical`, Consul keeps the sessions that are
+    /// bound to the check.
     Warning,
     /// Something is wrong, and the sessions that are bound to the check are invalidated.
     Critical,
@@ -124,7 +128,8 @@ impl Instance {
         is_trigger_value(value).then_some((value, number))
     }
 
-    /// Returns the trigger value of the host that registered this service, for any group.
+    /// Returns the name of the host that registered this service, which is the last segment of the
+    /// service ID. It does not check which group the service belongs to.
     pub fn host(&self) -> Option<&str> {
         self.id.rsplit_once('/').map(|(_, value)| value)
     }

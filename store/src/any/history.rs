@@ -90,8 +90,11 @@ impl AnyAdmin {
         results
     }
 
-    /// Returns the user who drained the host, for each item of `updates`. Returns an empty list if no
-    /// event is a drain.
+    /// Looks up which user drained each host, so that the history can name that user.
+    ///
+    /// Each item of `updates` is a group, a host, and the events to record for them. The result has
+    /// one user name per item, or `None` where no user is known. It is empty if none of the items
+    /// has a `Drained` event.
     async fn drainers(&self, updates: &[(&str, &str, &[Event])]) -> Vec<Option<String>> {
         let Some((_, drained, _)) = updates
             .iter()

@@ -51,7 +51,10 @@ impl fmt::Display for Cluster {
     }
 }
 
-/// The cluster reported and voted for by each endpoint, in configuration order.
+/// The state for choosing a store cluster by majority, with one item per configured endpoint, in
+/// order.
+///
+/// Each endpoint counts as one vote, normally for the cluster that it reports being part of.
 pub(super) struct Votes(Vec<Endpoint>);
 
 #[derive(Clone)]
@@ -123,12 +126,13 @@ impl Votes {
         self.0[number].vote = None;
     }
 
-    /// Updates the Consul server list stored for each endpoint, after one endpoint has reported the
-    /// list `cluster`.
+    /// Updates the stored identities of Consul clusters, after an endpoint has reported `cluster`.
+    /// A Consul cluster is identified by its list of servers, which can change over time.
     ///
-    /// Stored lists that overlap enough with the new one are replaced, which handles servers being
-    /// replaced one by one. If most endpoints report the new list, all votes move to it, which
-    /// handles all servers being replaced at once.
+    /// If a stored list overlaps enough with the new one, it is replaced by the new one. This
+    /// handles servers being replaced one by one. If most endpoints report the new list, all
+    /// endpoints are counted as supporting that cluster. This handles all servers being replaced at
+    /// once.
     fn follow_servers(&mut self, cluster: &Cluster) {
         let naming = self
             .0

@@ -189,9 +189,9 @@ impl Admin for Client {
             .zip(edits);
         let indexes = results.map(|(keys, edit)| match keys?.last() {
             Some((_, entry)) => Ok(entry.modify_index),
-            // Consul returned no key for this edit, so the index of the write is unknown. That is
-            // an error only when creating a switchover request, the one edit whose index a caller
-            // uses.
+            // Consul returned no key for this edit, so the index of the write is unknown. Callers
+            // need that index only when they create a switchover request (`edit.index` is 0). Fail
+            // in that case, and return 0 for all other edits.
             None if edit.index == Some(0) => Err(unavailable(activity, REQUEST_MISSING)),
             None => Ok(0),
         });

@@ -222,12 +222,12 @@ impl crate::Group for ConsulGroup {
         self.settings.can_share_session(&other.settings)
     }
 
-    /// Gives this group's Consul liveness service a unique name when the group starts a new set of
-    /// session-sharing groups.
+    /// Gives this group's Consul liveness service a new name if the default name may still be in
+    /// use. Called when the group needs a session of its own, which later groups may share.
     ///
-    /// `earlier` counts the sets that were started under the same trigger key before. Other groups
-    /// may still use a session that is bound to the check of such a set, so its service name must
-    /// not be reused.
+    /// `earlier` is how often that has happened before for the same trigger key. Each time, a
+    /// service was registered, and other groups may still share the session that is bound to its
+    /// check.
     fn begins_class(&mut self, earlier: usize) {
         if let Some(liveness) = self.liveness.as_mut().filter(|_| earlier > 0) {
             liveness.rename(&self.settings, earlier + 1);

@@ -45,12 +45,14 @@ impl Client {
     }
 }
 
-/// Returns the transaction for a forced failover, which ends the extra wait for a lost leader whose
-/// peers might still be extending its lease.
+/// Returns the transaction for `vip-elector failover --force`.
 ///
-/// It deletes the key `list`, which names those peers, and removes the reference to that key from
-/// the free lock's flags. `index` is the index at which the lock was read; `None` if the lock was
-/// missing.
+/// A leader that has lost its lock may still have the VIP, for as long as its peers extend its
+/// lease. The key `list` names those peers, and the lock's Consul flags point to it. This makes the
+/// other hosts wait longer before taking over. The transaction ends that wait: it deletes `list`,
+/// and resets the flags.
+///
+/// `index` is the index at which the lock was read; `None` if the lock was missing.
 pub(super) fn forced_failover<'a>(key: &'a str, index: Option<u64>, list: &'a str) -> Part<'a> {
     let operations = vec![
         index.map_or(Op::CheckNotExists(key), |index| Op::CheckIndex(key, index)),

@@ -58,8 +58,8 @@ pub(crate) fn state(key: &str, entry: Option<&Entry>) -> LockState {
     let list = guarding_list(entry.flags);
     let value = || String::from_utf8_lossy(entry.value.as_deref().unwrap_or_default()).into_owned();
     match &entry.session {
-        // A plain write over a held lock removes the flag but not the session: the lock is still
-        // held.
+        // A key with a session is held, even if its Consul `Flags` no longer mark it as a lock. A
+        // plain KV write to a held key resets the flags, but leaves the session in place.
         Some(by) => LockState::Held {
             by: by.clone(),
             value: value().trim_end_matches(LEAVING).to_owned(),

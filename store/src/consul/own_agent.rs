@@ -134,7 +134,8 @@ impl OwnAgent {
         })
     }
 
-    /// Returns the scripts among the checks of the agent's last response.
+    /// Returns the agent's script checks (health checks that run a command), as of its last
+    /// response.
     pub const fn scripts(&self) -> &Scripts {
         &self.scripts
     }

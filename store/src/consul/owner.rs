@@ -114,7 +114,9 @@ impl Client {
         {
             return Ok(None);
         }
-        // The session may have ended meanwhile, or restored the flag.
+        // Read the key again, since the situation may have changed. The session may have ended, or
+        // its owner may have rewritten the key with the Consul `Flags` value that marks a
+        // vip-elector lock.
         let entry = self.read(key, fresh, deadline.left()).await?.entry;
         let holds = entry
             .is_some_and(|entry| entry.session.as_ref() == Some(holder) && !is_lock(entry.flags));

@@ -36,9 +36,12 @@ const MAX_ATTEMPTS: u32 = 4;
 /// The number of transaction operations needed to create a missing key as an abandoned lock.
 const TO_MARK: usize = 2;
 
-/// Reads up to [`LOCKS`] locks at startup, so that their lock-delays can start early. For each
-/// abandoned lock (free, but not cleanly released), stores the result in its `confirmation`.
-/// Missing keys are first created as abandoned locks.
+/// Reads up to [`LOCKS`] locks in one batch at startup, before their groups run.
+///
+/// A lock that is free but was not cleanly released is called abandoned. A host may take it only
+/// one lock-delay after seeing it in that state, so reading it early shortens the wait. For each
+/// abandoned lock, the result is stored in the `confirmation` field of its item in `locks`. A lock
+/// whose key is missing is first created in the abandoned state.
 ///
 /// Errors are ignored: each group then reads its lock itself, and reports the error.
 pub async fn confirm(client: &Client, locks: &[LockToConfirm]) {
@@ -79,11 +82,13 @@ async fn try_confirm(client: &Client, locks: &[LockToConfirm]) -> bool {
     true
 }
 
-/// Creates missing trigger keys as abandoned locks (free, but not cleanly released). A group is
-/// skipped if its last leader has left a `voters` key, since peers may still be extending that
-/// leader's lease.
+/// Creates the missing keys of `locks`, in the state "free, but not cleanly released".
 ///
-/// Returns false if any write failed because the trigger key or the `voters` key exists.
+/// A key is created only if its group has no `voters` key. Such a key means that peers may still be
+/// extending the last leader's lease.
+///
+/// Returns false if any key was not created because it exists by now, or because a `voters` key
+/// exists.
 async fn mark(client: &Client, locks: &[&LockToConfirm]) -> bool {
     let lists: Vec<String> = locks
         .iter()

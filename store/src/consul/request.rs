@@ -118,8 +118,8 @@ impl Request {
         self
     }
 
-    /// Sets the trigger key or the node that the request is about, so that a message can name the
-    /// right that is missing.
+    /// Sets the name of the Consul key or node that this request accesses. If Consul denies the
+    /// request, the error message uses the name to show which ACL rule is missing.
     pub(super) fn about(mut self, name: Option<&str>) -> Self {
         self.about = name.map(String::from);
         self

@@ -15,9 +15,11 @@ use crate::consul::transport::Transport;
 const TIMEOUT: Duration = Duration::from_secs(3);
 
 impl Client {
-    /// Creates a client for a transport. A token taken from vip-manager's config file may be too
-    /// weak for an election; the client then sends no token, if the agent's default token has the
-    /// needed permissions.
+    /// Creates a Consul client that sends its requests over `transport`.
+    ///
+    /// If the token was taken from vip-manager's config file, it may lack the permissions to create
+    /// a session or write the lock. The client then sends no token, provided that the agent's
+    /// default token has those permissions.
     pub fn of(transport: Transport, thread: Option<RuntimeThread>) -> Self {
         Self::over(
             transport,

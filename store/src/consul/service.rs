@@ -75,10 +75,13 @@ impl Client {
         Ok(named.collect())
     }
 
-    /// Registers a service, or changes its tag. Does not pass its check: the check of a new service
-    /// starts as passing, and that of a service that is registered again keeps its state.
+    /// Registers a service with its TTL check, or changes the tag of an existing service.
+    ///
+    /// This does not refresh the TTL check. A new service's check starts as passing, and an
+    /// existing service's check keeps its state.
     ///
     /// # Errors
+    ///
     /// See [`Failure`].
     pub(crate) async fn register_service(
         &self,

@@ -40,7 +40,8 @@ pub(super) struct BorrowedToken {
     pub(super) token: HeaderValue,
     /// The trigger keys of all groups.
     pub(super) keys: Arc<[String]>,
-    /// Whether the permission test has decided between sending this token and sending none.
+    /// Whether we have tested this token's permissions in Consul, and so have decided whether
+    /// requests should send it or go without a token.
     is_tried: bool,
 }
 
@@ -52,10 +53,12 @@ struct Endpoints {
 impl Transport {
     /// Prepares the endpoints of one cluster without connecting. May read the system's trust store.
     ///
-    /// If the token is vip-manager's, `borrowed_for` has the trigger keys of all groups. `renewal`
+    /// Pass `borrowed_for` if the token comes from vip-manager's config file. It lists the lock
+    /// keys of all groups, so that the client can test whether the token may write them. `renewal`
     /// reloads certificates and passwords while the process runs.
     ///
     /// # Errors
+    ///
     /// When the certificates, a secret or an endpoint cannot be used.
     pub fn new(
         access: &Access,
@@ -131,8 +134,11 @@ impl Transport {
         }
     }
 
-    /// Returns a copy that records the result of the permission test: `token` is vip-manager's
-    /// token if requests should send it, and `None` if they should send no token.
+    /// Returns a clone of this transport that sends `token` with its requests, or no token if that
+    /// is `None`.
+    ///
+    /// Call this after testing whether the token from vip-manager's config file has enough
+    /// permissions. The clone remembers that the test is done.
     pub(super) fn with_choice(&self, token: Option<HeaderValue>) -> Self {
         let tried = |borrowed| BorrowedToken {
             is_tried: true,

@@ -243,8 +243,11 @@ impl Client {
     }
 }
 
-/// Returns a failure for each part whose operations Consul lists as errors in a rolled-back
-/// transaction.
+/// Finds out which groups caused a shared transaction to roll back, and returns a failure for each
+/// of them.
+///
+/// Each item of `parts` holds one group's operations. Each of Consul's `errors` has the index of
+/// the operation that failed.
 fn refused(
     parts: &[(usize, &Part<'_>)],
     errors: &[WireError],

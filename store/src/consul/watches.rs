@@ -40,9 +40,11 @@ const MAX_OPEN_READS: usize = 12;
 const POLLS: usize = 2;
 const POLL_PAUSE: Duration = Duration::from_secs(1);
 
-/// How long the cache, which stale reads fill, may lag behind the raft leader's index before the
-/// keys are fetched from the leader instead. The limit is `SHOWN_WITHIN`, plus
-/// `SHOWN_FOR_EACH_GROUP` for each group. Progress is checked every `READ_PAUSE`.
+/// Limits on waiting for the key cache to catch up.
+///
+/// The cache is filled by reads with Consul's `stale` mode, so it can lag behind the raft leader.
+/// We wait for it for `SHOWN_WITHIN`, plus `SHOWN_FOR_EACH_GROUP` per group, and check its progress
+/// every `READ_PAUSE`. If it is still behind, the keys are fetched from the raft leader instead.
 const SHOWN_WITHIN: Duration = Duration::from_millis(500);
 const SHOWN_FOR_EACH_GROUP: Duration = Duration::from_micros(500);
 const READ_PAUSE: Duration = Duration::from_millis(50);
@@ -114,9 +116,11 @@ struct PrefixWatch {
     /// leader.
     failures: [Mutex<Failures>; 2],
     streams: Mutex<Vec<JoinHandle<()>>>,
-    /// Set when a group first watches this prefix; the shared blocking queries do not start before
-    /// that. With thousands of groups, the first watch comes seconds after the first group is
-    /// added, and nothing would use the listings fetched in between.
+    /// Signals that a group has started to watch this prefix. The shared blocking queries wait for
+    /// this signal before they start.
+    ///
+    /// With thousands of groups, the first watch comes seconds after the first group is added.
+    /// Fetching the keys during that time would be wasted work.
     is_watched: SetOnce<()>,
     /// Whether Consul denies listing the prefix. In that case, each group watches its own keys.
     refused: AtomicBool,
@@ -276,8 +280,11 @@ impl PrefixWatch {
         Answer::Lock(KeyRead { index, entry }.lock(key))
     }
 
-    /// Returns the last known keys below the trigger key. The returned index is not lower than
-    /// `index`, which the caller has already seen.
+    /// Returns the cached keys below the group's trigger key, with the Consul index of their last
+    /// change.
+    ///
+    /// If the caller has already seen a higher `index`, that one is returned instead, so that the
+    /// index never goes backwards.
     fn group(&self, binding: &ConsulGroup, index: u64) -> Answer {
         let (newest, entries) = lock(&self.keys).below(binding.key());
         let mut group = binding.group(PrefixRead {
@@ -366,14 +373,17 @@ impl PrefixWatch {
         }
     }
 
-    /// Returns the last failure, if there has been one since the number of failures was `count`.
+    /// Returns the blocking query's latest failure, if it is new to the caller. `count` is the
+    /// value that the failure counter had when the caller last looked.
     fn failed_since(&self, source: Source, count: u64) -> Option<Failure> {
         let failures = self.failures(source);
         failures.last.clone().filter(|_| failures.count != count)
     }
 
-    /// Waits briefly for the cache to reach `index`, and returns whether it did. Large prefixes are
-    /// listed less often, so the wait is longer for them.
+    /// Waits briefly for the cache to reach the Consul index `index`, and returns whether it did.
+    ///
+    /// The more keys the prefix has, the less often the cache is refreshed. So the timeout grows
+    /// with the size of the prefix.
     async fn shows(&self, index: u64) -> bool {
         let listed_at = Instant::now() + SHOWN_WITHIN + SHOWN_FOR_EACH_GROUP * self.groups();
         while lock(&self.keys).index() < index {

@@ -16,7 +16,8 @@ use crate::explanation::failure;
 use crate::writer::Texts;
 pub use crate::writer::Writer;
 
-/// The change of one group. It may share a request with the changes of other groups.
+/// The etcd transaction for one write by one group's election, such as acquiring the lock. It may
+/// be sent in the same request as other groups' transactions.
 pub struct Transaction<'a> {
     change: &'a Change,
     /// A description of the change for error messages, which show it as "cannot {activity}".
@@ -75,8 +76,9 @@ fn txn(writer: &Writer<'_>, texts: &Texts, change: &Change) -> Option<Txn> {
     let content = || texts.content.clone();
     let vouches = writer.machine.is_some();
     let (mut compares, mut operations, mut or) = (Vec::new(), Vec::new(), Vec::new());
-    // Adds to the transaction the check or deletion of the `voters` key that the change asks for.
-    // If that key is kept, returns the number of the list in it, which the lock must then record.
+    // A change may require the `voters` key to be missing, to be unchanged, or to be deleted. This
+    // closure adds the matching condition or operation to the transaction. If the key is kept, it
+    // returns the ID of the voter list stored there, which must be written into the lock.
     let mut change_voters = |voters: &VotersChange| -> Option<ListNumber> {
         match *voters {
             VotersChange::Ignored => {}
@@ -140,9 +142,9 @@ fn txn(writer: &Writer<'_>, texts: &Texts, change: &Change) -> Option<Txn> {
         } => {
             let lease = lease_of(session)?;
             compares.extend(lock.unchanged(Some(*index)));
-            // Require that this session still holds the lock. Normally the etcd lease on
-            // `<trigger key>/lock` shows that. If the keys below the trigger key were deleted
-            // manually, check the lease on the trigger key instead.
+            // Require that this session still holds the lock, by checking that its etcd lease is
+            // attached to `<trigger key>/lock`. If an operator has deleted that key manually, check
+            // that the lease is attached to the trigger key itself.
             compares.push(match is_held_at(*index) {
                 true => lock.held_by(lease),
                 false => holds(&lock.trigger, lease),

@@ -59,7 +59,9 @@ impl Connection for EtcdConnection {
         Guarded::new(group, &key, &self.client)
     }
 
-    /// Does nothing on etcd, so each group's lock-delay starts at its own first read.
+    /// On Consul, this reads the locks in advance, so that the wait before taking an abandoned lock
+    /// starts early. On etcd it does nothing, so that wait starts when each group first reads its
+    /// own lock.
     async fn confirm_abandoned(&self, _: &[LockToConfirm]) {}
 
     async fn watch_host_drains(

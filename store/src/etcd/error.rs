@@ -26,8 +26,10 @@ pub(super) enum ErrorKind {
     Unreached,
     /// The request may have been carried out.
     Unanswered,
-    /// The login failed, so there is no auth token. The election sees this as an outage and not as
-    /// a denied permission, so that it gives nothing up while a password is being rotated.
+    /// Logging in to etcd failed, so the client has no auth token.
+    ///
+    /// This is reported to the election as an outage, not as a denied permission. That way, the
+    /// election gives nothing up while a password is being rotated.
     NoLogin,
     /// etcd has exceeded its space quota. It also returns this error for some requests that it has
     /// applied.

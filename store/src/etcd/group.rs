@@ -120,9 +120,11 @@ impl Group for EtcdGroup {
         self.settings.can_share_session(&other.settings)
     }
 
-    /// Does nothing on etcd. On Consul, this hook gives the daemon's liveness check a unique name,
-    /// because older sessions may still be bound to the old one. No etcd session depends on the
-    /// daemon's status key, so that key can be reused.
+    /// Does nothing on etcd.
+    ///
+    /// The Consul backend uses this hook to rename the daemon's liveness check, because existing
+    /// sessions may depend on the check with the old name. On etcd, no session depends on the key
+    /// that shows the daemon's status, so nothing needs renaming.
     fn begins_class(&mut self, _: usize) {}
 
     fn add_to_class(&self, other: &Self) {

@@ -121,11 +121,11 @@ pub(super) fn delete_command(key: &str) -> String {
     format!("etcdctl del {}", shell_word(key))
 }
 
-/// The JSON content of `<trigger key>/holder`, which outlives the leader's etcd lease. `value` is
-/// normally the last leader's name, and `list` the number of its list of voters.
+/// The JSON content of `<trigger key>/holder`, a key that outlives the leader's etcd lease.
 ///
-/// If `value` is empty and there is no `list`, the last leader removed the VIP and released the
-/// lock.
+/// `value` is normally the last leader's name. `list` is the ID of that leader's voter list, which
+/// names the peers that may extend its time as leader. If `value` is empty and there is no `list`,
+/// the last leader removed the VIP and released the lock.
 #[derive(Deserialize, Serialize)]
 struct Holder {
     value: String,
@@ -172,9 +172,11 @@ impl LockNames {
         }
     }
 
-    /// Returns the conditions that check that the lock is unchanged since `index`, or is missing if
-    /// `index` is `None`. If the lock was not held, they also check that no other program has
-    /// written the trigger key since.
+    /// Returns the transaction conditions that check that the lock has not changed since it was
+    /// read at `index`. An `index` of `None` means that the lock did not exist, and still must not.
+    ///
+    /// Unless a vip-elector host held the lock at that read, the conditions also fail if another
+    /// program has written the trigger key after the read.
     pub(super) fn unchanged(&self, index: Option<u64>) -> Vec<Compare> {
         let mut compares = self.unchanged_below(index);
         let revision = index.map_or(0, revision_of);
@@ -305,9 +307,10 @@ impl<'a> LockKeys<'a> {
             };
         }
         let foreign = self.trigger.filter(|trigger| trigger.changed > written);
-        // Base the index on the `holder` key if it exists, even if another program has written the
-        // trigger key since. That program's key may be deleted again, and an index based on its
-        // revision would then go backwards.
+        // Choose the index (version number) to report for the lock. It must never go backwards. So
+        // derive it from the revision of `<trigger key>/holder` whenever that key exists. The
+        // trigger key may have a newer revision, written by another program, but that revision
+        // would vanish if the trigger key were deleted.
         let index = match foreign {
             Some(trigger) if record.is_none() => Kind::Foreign.at(trigger.changed),
             Some(_) | None => Kind::Free.at(written),
@@ -318,10 +321,13 @@ impl<'a> LockKeys<'a> {
                 found: Arc::new(not_a_lock(&trigger.key)),
             },
             (Some(trigger), record) => LockState::Held {
-                // Report a holder that matches no host's session. The `lock` key is gone, so other
-                // hosts may have seen this index as a free lock and waited out its lock-delay. But
-                // the trigger key can still have a vip-elector lease, if someone deleted `lock` and
-                // then rewrote the trigger key. That lease's host must not conclude that it leads.
+                // If the `holder` key exists, report a made-up session ID, so that no host
+                // concludes that it leads.
+                //
+                // The real ID would be unsafe. Suppose that someone deletes the `lock` key, and
+                // then rewrites the trigger key with host A's etcd lease still attached. In
+                // between, host B may have seen the lock as free, with the same index as now, and
+                // waited out the lock-delay. Host A must not see itself as leader then.
                 by: match record {
                     Some(_) => uuid(trigger.lease, FOREIGN_END),
                     None => session_of(trigger.lease),

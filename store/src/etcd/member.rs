@@ -27,8 +27,8 @@ use crate::tls::{Certificates, connecting_to, with_server_name};
 const KEEPALIVE_IDLE: Duration = Duration::from_secs(5);
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(1);
 
-/// An empty gRPC message. Sent as a transaction, it serves as a ping: the member answers without
-/// using its disk or the other members.
+/// The encoding of an empty gRPC message, used to ping an etcd member. It is sent as an empty
+/// transaction, which the member answers without using its disk or the other members.
 pub(super) const NOTHING: &[u8] = &[0; 5];
 
 /// The longest message that is read, in bytes.
@@ -57,8 +57,8 @@ pub enum BuildError {
 #[derive(Default)]
 pub(super) struct Slowest {
     pub(super) took: Duration,
-    /// When the period over which the highest latency is measured began. `None` if the period has
-    /// expired, in which case the next sample replaces the stored maximum.
+    /// The start of the measurement window in which `took` is the highest latency. `None` if the
+    /// window has expired; the next sample then replaces `took`.
     pub(super) since: Option<Instant>,
 }
 

@@ -48,9 +48,11 @@ impl OwnerChecks for Client {
         async move { Ok(self.has_patronis_siblings(key, timeout).await? == Some(true)) }.boxed()
     }
 
-    /// Always returns `None`. This check is for a held key that lacks vip-elector's lock marker,
-    /// which on Consul may belong to another program. On etcd, only vip-elector's own lock is ever
-    /// reported in that state, after an outside edit of its keys.
+    /// Always returns `None` on etcd.
+    ///
+    /// The caller asks this when a lock is held but is not marked as vip-elector's. On Consul, the
+    /// holder may then be another program. On etcd, an unmarked lock is always vip-elector's own,
+    /// whose keys someone has edited.
     fn foreign_holder<'a>(
         &'a self,
         _: &'a str,

@@ -89,8 +89,9 @@ impl RaftLeader {
                 address => address?,
             },
             [] if pages.len() == endpoints.len() => Some(ELSEWHERE),
-            // Do not cache this result: the leader may be an endpoint that failed to respond this
-            // time.
+            // None of the endpoints that responded is the raft leader, but some did not respond.
+            // Report that the leader is elsewhere, without caching that: it may be one of the
+            // unresponsive endpoints.
             [] => return Ok(Some(ELSEWHERE)),
             // Several members claim to be the leader; one has not yet learned that it was replaced.
             _ => return Ok(None),

@@ -92,7 +92,10 @@ pub(super) struct Seen {
 }
 
 impl Seen {
-    /// Records the keys that a read at `revision` has `found`, and returns the set's watch index.
+    /// Records that a read of the watched keys at `revision` returned `found`.
+    ///
+    /// Returns an index that the caller can compare with an earlier one to detect a change. It
+    /// stays the same until one of these keys changes, or etcd is restored to an earlier revision.
     pub(super) fn record(&mut self, revision: u64, found: &[KeyValue]) -> u64 {
         let newest = found.iter().map(|entry| entry.changed).max();
         let state = (found.len(), newest.unwrap_or(0));

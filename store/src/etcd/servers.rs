@@ -137,9 +137,10 @@ fn left_behind(endpoints: &[(Option<IpAddr>, bool)], members: &[IpAddr]) -> usiz
     let elsewhere = endpoints
         .iter()
         .filter(|(ip, _)| !ip.is_some_and(|ip| members.contains(&ip)));
-    // An endpoint that matches no member's peer address is not always obsolete: it may be a host
-    // name, or a separate client address of a member. So count such endpoints only if all of them
-    // are IP addresses that failed to respond, while some other endpoint did respond.
+    // `elsewhere` has the endpoints that match no member's peer address. They are not necessarily
+    // obsolete: an endpoint may be a host name, or a member's separate client address. Treat them
+    // as obsolete only if all of them are IP addresses that failed to respond, while some other
+    // endpoint did respond.
     let is_confirmed = endpoints.iter().any(|(_, has_answered)| *has_answered)
         && elsewhere
             .clone()

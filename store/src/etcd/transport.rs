@@ -198,9 +198,10 @@ impl Transport {
                     None => return Err(self.unanswered(&failed, None)),
                 },
                 () = sleep_until(deadline.at) => {
-                    // The call has timed out. If the hedge delay was longer than the timeout, no
-                    // second member was tried. Make the next member the first choice, or all later
-                    // calls would also go only to a member that may be dead.
+                    // The call has timed out. Normally it is also sent to a second member after
+                    // `hedge_delay`. But if that delay is longer than the timeout, only the
+                    // preferred member was tried, and it may be dead. Prefer the next member from
+                    // now on, or every later call would fail in the same way.
                     if let Some((next, _)) = untried.next().filter(|_| hedge_delay >= deadline.original_timeout.max(MIN_HEDGE_DELAY * 2)) {
                         self.prefer(next);
                     }
@@ -321,11 +322,12 @@ impl Transport {
         token: Option<HeaderValue>,
     ) -> Result<Reply, Error> {
         let connections = member.pool.connections();
-        // If requests to the preferred member have failed for so long that its connection was
-        // replaced, also get a new auth token. No other member is responding either, or it would
-        // have become the preferred one, so the token may be the cause. A token contains a raft
-        // index, and an etcd restored from a snapshot blocks requests until it reaches that index
-        // again.
+        // The connection to the preferred member was just replaced, because its requests kept
+        // failing. The other members are not responding either, or one of them would be preferred
+        // by now. So the cause may be our auth token: get a new one.
+        //
+        // A token can block requests after etcd is restored from a snapshot. The token contains a
+        // raft index, and etcd holds each request until it has reached that index again.
         if connections.are_replaced
             && member.number == self.preferred()
             && let Some(login) = &self.0.login

@@ -19,8 +19,11 @@ use crate::explanation::unavailable;
 const SLACK: Duration = Duration::from_secs(1);
 
 impl Client {
-    /// Waits until the key set's index differs from `index`, or until `wait` has elapsed, and
-    /// returns the keys. Returns immediately if `index` is 0.
+    /// Emulates a blocking query: waits until `keys` have changed or `wait` has elapsed, and then
+    /// returns their current content.
+    ///
+    /// `index` is the index that the caller's previous read returned. If it is 0, the keys are read
+    /// and returned immediately.
     pub(super) async fn watch(
         &self,
         keys: &Keys,
@@ -40,9 +43,9 @@ impl Client {
             if found.index != index || waits.left().is_zero() {
                 return Ok(found);
             }
-            // Reopen the watch streams if they are outdated, but not while a notification is
-            // pending. A configuration reload during the read above sends one, and the keys should
-            // then be read again first.
+            // Reopen the etcd watch streams if they are outdated. Skip that if `updates` already
+            // has a notification, as it does if the configuration was reloaded during the read
+            // above. The loop then reads the keys again, and reopens the streams on its next pass.
             if matches!(updates.has_changed(), Ok(false))
                 && let Some(streams) = lock(self.events()).renew(self.transport())
             {

@@ -238,9 +238,11 @@ impl Key {
     }
 }
 
-/// Returns whether a change only undoes this daemon's own writes. Such changes stay allowed after
-/// the key turns out to be another program's. Otherwise this host's name would remain in the key,
-/// and that program would take it for a leader that never goes away.
+/// Returns whether a change only undoes this daemon's own writes.
+///
+/// Such changes stay allowed after we discover that the trigger key belongs to another program,
+/// such as Patroni. If they were blocked, this host's name would remain in the trigger key. The
+/// other program would then believe forever that this host is its leader.
 const fn only_undoes(change: &Change) -> bool {
     match change {
         Change::Vacate(_)

@@ -61,7 +61,8 @@ pub(super) struct Liveness {
     /// Until this time, the Consul servers are considered slow, and service updates are postponed.
     slow_until: Mutex<Option<Instant>>,
     /// The IDs of liveness checks that the previous daemon process registered under other names.
-    /// Adopted sessions are bound to them, so they are refreshed too.
+    /// This process has taken over sessions that depend on these checks, so it must keep the checks
+    /// passing.
     older: Mutex<BTreeSet<String>>,
 }
 
@@ -154,7 +155,9 @@ impl Liveness {
             let is_new_role =
                 |registered: &Registered| registered.leads != leads || self.leads() != Some(leads);
             if self.is_slow() && lock(&self.registered).as_ref().is_some_and(is_new_role) {
-                // Only record the new role. The service is updated once the servers are fast again.
+                // This host's role has changed, but the Consul servers are slow. Remember the role
+                // locally and only refresh the TTL check. The daemon's service registration, which
+                // shows the role, is updated when the servers have recovered.
                 self.since(leads);
                 match self.pass(&agent, deadline).await {
                     Err(failure) if failure.kind == FailureKind::CheckMissing => {}
@@ -218,12 +221,12 @@ impl Liveness {
         *lock(&self.registered) = None;
     }
 
-    /// Refreshes the check. If its agent is unreachable, tries the other endpoints, because the
-    /// agent's address may have changed.
+    /// Refreshes this daemon's TTL check at its Consul agent. If the agent is unreachable, tries
+    /// the other endpoints, because the agent's address may have changed.
     ///
-    /// The agent is recognized by having this group's own check. The checks adopted from the
-    /// previous process are refreshed only at that agent, since any other agent would wrongly
-    /// report them as missing.
+    /// An endpoint leads to the right agent if it knows this group's check. Only that agent is then
+    /// asked to refresh the checks inherited from the previous daemon process. Any other agent
+    /// would wrongly report them as missing.
     async fn pass_somewhere(
         &self,
         client: &Client,
@@ -458,15 +461,15 @@ impl Liveness {
         checks.filter_map(of).collect()
     }
 
-    /// Returns the role in the last attempt to register the service: `true` for leader. `None`
-    /// before the first attempt.
+    /// Returns whether this host was the leader when it last tried to register its Consul service;
+    /// `None` if it has not tried yet.
     fn leads(&self) -> Option<bool> {
         let since = lock(&self.since);
         since.as_ref().map(|(leads, _)| *leads)
     }
 
-    /// Records the role `leads`, and returns when this host took on that role. The time stays the
-    /// same if the service has to be registered again.
+    /// Records whether this host currently leads, and returns the time at which that last changed.
+    /// Registering the service again does not reset that time.
     fn since(&self, leads: bool) -> String {
         let mut since = lock(&self.since);
         match &*since {

@@ -101,10 +101,10 @@ impl ConsulGroup {
                 // The node may come back under another name.
                 self.forget_session_node();
             }
-            // Consul refused the session because its node's `serfHealth` is critical. If that
-            // node's own agent no longer responds, the request went through another node's agent.
-            // In that case forget the failed node, so that the next session is created on a
-            // reachable one.
+            // Consul refused to create the session, because the `serfHealth` check of the session's
+            // node is critical. Check whether we can still reach that node's agent. If we cannot,
+            // another node's agent has handled the request. Then stop using the failed node, so
+            // that the next session is created on a reachable one.
             Err(failure) if failure.has(&Cause::CriticalCheck(SERF_HEALTH.to_owned())) => {
                 let reached = match liveness {
                     Some(liveness) => liveness.node(deadline.left()).await,

@@ -26,9 +26,10 @@ use crate::consul::transport::Transport;
 pub(in crate::consul) type MayElect =
     for<'a> fn(Transport, &'a [String]) -> BoxFuture<'a, Option<bool>>;
 
-/// How many keys one transaction can test for write permission. Two of Consul's permitted
-/// operations per transaction are reserved for contradictory checks, which guarantee that the test
-/// rolls back and changes nothing.
+/// The maximum number of keys for which one Consul transaction can test write permission.
+///
+/// The transaction tries to write the keys, but must change nothing. So two of its operations are
+/// used for conditions that cannot both be true, which forces a rollback.
 pub(in crate::consul) const KEYS: usize = OPERATIONS - 2;
 
 /// The warning and the advice that the log and `doctor` print when vip-manager's token is not used.
@@ -54,8 +55,12 @@ impl Client {
         transport.borrowed().is_some() && transport.token().is_none()
     }
 
-    /// Chooses between vip-manager's token and no token, waiting at most `max_wait` for the result.
-    /// `refused` is the key or node of a request that Consul has just denied, if any.
+    /// Decides whether requests should carry the Consul token from vip-manager's config file, or no
+    /// token. vip-manager's token may lack permissions that the agent's default token has. Waits at
+    /// most `max_wait` for the decision.
+    ///
+    /// If Consul has just denied a request, `refused` is the name of the key or node that the
+    /// request tried to access.
     pub(super) fn choose_token(
         &self,
         refused: Option<&str>,
@@ -63,8 +68,8 @@ impl Client {
     ) -> BoxFuture<'static, ()> {
         let (client, refused, requested_at) =
             (self.clone(), refused.map(str::to_owned), Instant::now());
-        // Use a separate task, so that the choice completes even if Consul is slower than any
-        // request's timeout.
+        // Test the token's permissions in a separate task. The test then finishes even if Consul is
+        // so slow that the calling request times out.
         let choice = self.spawn(async move {
             let mut trials = client.shared.token_trials.lock().await;
             if trials.last_ended > Some(requested_at) {
@@ -89,8 +94,9 @@ impl Client {
         else {
             return;
         };
-        // Test only one batch of keys, so that thousands of groups do not delay startup. Other keys
-        // are tested when Consul denies them.
+        // Test write permission for only as many keys as fit in one transaction, so that thousands
+        // of groups do not delay startup. If Consul later denies access to another key, this
+        // function runs again with that key in `refused`.
         let refused = refused.filter(|key| borrowed.keys.contains(key));
         let some = refused.into_iter().chain(borrowed.keys.iter().cloned());
         let some: Vec<String> = some.take(KEYS).collect();

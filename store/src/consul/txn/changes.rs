@@ -18,7 +18,8 @@ use crate::explanation::unavailable;
 use crate::writer::Texts;
 pub use crate::writer::Writer;
 
-/// The change of one group. It may share a request with the changes of other groups.
+/// The Consul operations for one write by one group's election, such as acquiring the lock. They
+/// may be sent in the same request as other groups' operations.
 pub struct Transaction<'a> {
     writer: Writer<'a>,
     change: &'a Change,
@@ -83,9 +84,11 @@ impl<'a> Transaction<'a> {
             flags: LOCK_FLAG,
         };
         let list = self.texts.voters_key.as_str();
-        // Returns two things for a change that also affects the `voters` key: the lock's new Consul
-        // flags, which may refer to that key, and the operation that checks or deletes the key, if
-        // one is needed.
+        // Translates what the change does with the `voters` key into a pair:
+        //
+        // - The lock's new Consul flags. If the `voters` key is kept, they include the ID of the
+        //   list in it.
+        // - The operation that checks or deletes the `voters` key, if one is needed.
         let voter_operations = |voters: &VotersChange| match voters {
             VotersChange::Ignored => (LOCK_FLAG, None),
             VotersChange::Missing => (LOCK_FLAG, Some(Op::CheckNotExists(list))),

@@ -23,11 +23,12 @@ const GROUPS: usize = OPERATIONS / 2;
 /// How many transactions are under way at once.
 const AT_ONCE: usize = 8;
 
-/// The extra response size allowed for a transaction that reads groups, in bytes.
+/// The extra response size allowed for a transaction that reads groups, in bytes. It leaves room
+/// for the transaction's per-key overhead.
 ///
-/// The limit is the same however few groups are read, and leaves room for the transaction's per-key
-/// overhead. So if a command could read a group before changing it, the read that checks the result
-/// also fits.
+/// The limit deliberately does not shrink when fewer groups are read. A command may read many
+/// groups, change one, and then read only that one to check the result. If the first response was
+/// within the limit, the second must be too.
 const EXTRA_CAPACITY: usize = GROUPS * 64 * 1024;
 
 /// The result for one key of a multi-key read.
@@ -63,8 +64,9 @@ impl KeyLookup {
     pub(in crate::consul) fn into_read(self) -> Option<KeyRead> {
         let (index, entry) = match self {
             Self::Key(entry) => (entry.modify_index, Some(entry)),
-            // A transaction returns no index for a missing key, so use 1, the lowest index. The
-            // next blocking query then returns immediately with the real index, which does no harm.
+            // The result needs an index for the next blocking query, but a Consul transaction
+            // returns none for a missing key. Use 1, the lowest index. That query will then return
+            // immediately with the real index, which does no harm.
             Self::Missing => (1, None),
             Self::Hidden => return None,
         };

@@ -27,9 +27,11 @@ use crate::prefix_cache::Source;
 const LISTING_TIMEOUT: Duration = Duration::from_secs(2);
 const FOR_EACH_GROUP: Duration = Duration::from_millis(3);
 
-/// How long a group's repeated request for a listing counts as a retry, which a listing already in
-/// flight can satisfy. After this time it counts as a new request, and needs a listing that starts
-/// after it.
+/// How long a group keeps its place in the queue for a fresh read of all keys.
+///
+/// If the group asks again within this time, that is a retry, and it can use the result of a read
+/// that is already in flight. If it asks later, it gets a new place, and must wait for a read that
+/// starts after that.
 const POSITION_LIFETIME: Duration = Duration::from_secs(30);
 
 /// The queue of groups that wait for a fresh listing, and the progress of the listings.
@@ -52,7 +54,9 @@ struct Queue {
 
 #[derive(Clone, Default)]
 struct Progress {
-    /// The highest queue position that a completed listing has satisfied.
+    /// The number of the last request that has been answered. Requests for fresh data are numbered
+    /// in order, and one successful read of the prefix answers all that were made before it
+    /// started.
     served: u64,
     /// How many listings have failed, and the last failure.
     failed: u64,
@@ -72,7 +76,8 @@ impl PrefixWatch {
         Ok(())
     }
 
-    /// Waits for a listing that satisfies all groups queued so far.
+    /// Waits until every group that has asked for fresh data so far has got it, through a read of
+    /// the whole prefix from the raft leader.
     pub(super) async fn first_listing(self: &Arc<Self>, client: &Client) -> Result<(), Failure> {
         let last = lock(&self.refresh.queue).last_position;
         self.list_up_to(client, last).await

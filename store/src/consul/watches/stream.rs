@@ -26,14 +26,18 @@ const PAUSE_AFTER_CHANGE: Duration = Duration::from_millis(10);
 /// host on every change.
 const PER_KIB: Duration = Duration::from_micros(250);
 
-/// The pause between listings grows with the number of hosts, because each host fetches the same
-/// listing from Consul. The number is clamped to the range from `FEW_HOSTS` to `MANY_HOSTS`.
-/// Without the upper limit, hosts would learn too late that a lock is free.
+/// The bounds on the number of hosts, as used to compute the pause between two reads of the prefix.
+///
+/// Every host fetches the same keys from Consul, so the pause grows with the number of hosts. It
+/// stops growing at `MANY_HOSTS`, or hosts would learn too late that a lock is free.
 const FEW_HOSTS: u32 = 5;
 const MANY_HOSTS: u32 = 20;
 
-/// If the pause between listings exceeds this, the prefix counts as large. The watch then waits for
-/// changes with a cheap query for key names only, and fetches the values only after a change.
+/// The threshold for treating a key prefix as large. It is compared with the pause between two
+/// reads of the prefix, which grows with the amount of data.
+///
+/// For a large prefix, the watch waits for changes with a cheap query for key names only. It
+/// fetches the values only after a change.
 const PAUSE_IF_LONG: Duration = Duration::from_millis(250);
 
 /// The maximum factor by which the pause between listings grows while Consul is slow. It is limited
@@ -62,8 +66,8 @@ struct ReadPermit {
 impl Stream {
     pub(super) async fn run(self) {
         self.prefix_watch.is_watched.wait().await;
-        // Starting groups request a full listing anyway, so wait for that one. If it fails, the
-        // queries below report the error.
+        // Each group asks for all keys of the prefix when it starts. Wait for that read instead of
+        // sending a duplicate. If it fails, the queries below report the error.
         if self.prefix_watch.first_listing(&self.client).await.is_ok() {
             let pause = *lock(&self.prefix_watch.pause);
             sleep(pause).await;
@@ -91,8 +95,9 @@ impl Stream {
         }
     }
 
-    /// Waits with a stale blocking query until the prefix changes, and applies the listing to the
-    /// cache. Returns the pause before the next query.
+    /// Waits until a key under the prefix changes, and updates the cache with the result. This uses
+    /// a blocking query in Consul's `stale` consistency mode. Returns the pause before the next
+    /// query.
     async fn list(&self, index: &mut u64, begun: Instant) -> Result<Duration, Failure> {
         let read_permit = self.read_permit().await;
         // Wait from the cache's index if that is higher, as after a listing from the raft leader.
@@ -198,7 +203,8 @@ impl Stream {
 }
 
 impl PrefixWatch {
-    /// Raises the pause between listings to at least the value for a listing of `length` bytes.
+    /// Lengthens the pause between reads of the prefix, if it is too short for a response of
+    /// `length` bytes. Larger responses need longer pauses, to limit the load on Consul.
     pub(super) fn lengthen_pause(&self, length: usize) {
         let min = pause_after(length, lock(&self.keys).hosts(), Duration::ZERO);
         let mut pause = lock(&self.pause);
@@ -223,7 +229,9 @@ fn pause_after(length: usize, hosts: usize, took: Duration) -> Duration {
     let [kib, hosts] = [length / 1024, hosts].map(|count| u32::try_from(count).unwrap_or(u32::MAX));
     let alone = PER_KIB * kib;
     let shared = alone * hosts.clamp(FEW_HOSTS, MANY_HOSTS) / FEW_HOSTS;
-    // The number of hosts does not stretch the pause beyond `POLL_PAUSE`, which is already long.
+    // `alone` is the pause based on the response size only, and `shared` is that pause scaled up by
+    // the number of hosts. Cap the scaling at `POLL_PAUSE`, which is already long. Only a very
+    // large response can make `usual` longer than that.
     let usual = shared.min(POLL_PAUSE).max(alone);
     (took * 2).clamp(usual, usual * IF_SLOW)
 }
