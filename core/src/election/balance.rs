@@ -70,7 +70,8 @@ struct Spread<'a> {
 enum Cost {
     /// One move fewer: the group is assigned back to its current leader.
     Saved,
-    /// No change: the group is already planned to move, and only gets another destination.
+    /// The number of moves stays the same: the plan already moves this group, and now moves it to a
+    /// different host.
     Nothing,
     Move,
 }

@@ -86,12 +86,12 @@ pub enum Call {
 /// An atomic transaction on the trigger key, or on keys below it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Change {
-    /// Writes the lock as abandoned: the key exists, but no session holds it. This has two uses:
+    /// Writes the trigger key as an abandoned lock: the key exists, but no session holds it. A host
+    /// sends this to repair the key in two cases:
     ///
-    /// - If the key is missing, it is created, so that a later acquire has an index for its
-    ///   compare-and-set.
-    /// - If an abandoned lock no longer records the number of the voter list, that number is
-    ///   written back.
+    /// - The key is missing. Creating it gives a later acquire an index for its compare-and-set.
+    /// - The key was overwritten, which erased the number by which the lock refers to the last
+    ///   leader's list of voters. This write puts the number back.
     MarkAbandoned {
         /// The index that the lock must still have, or `None` if the key must not exist.
         index: Option<u64>,
@@ -122,14 +122,15 @@ pub enum Change {
         index: u64,
         /// The session that gets the lock, or `None` to release the lock for other hosts.
         ///
-        /// The transaction fails unless this session still holds the key that advertises this host
-        /// as a candidate. Several groups may share a session, and a group that stops using it
-        /// deletes that key. A late request then cannot give that group the lock.
+        /// The transaction fails unless the session still holds this host's candidate entry. This
+        /// matters if several groups share the session. A group that stops using the session
+        /// deletes its candidate entry, so a delayed takeover cannot give that group the lock
+        /// afterwards.
         session: Option<SessionId>,
     },
-    /// Replaces the list of the leader's voters, the peers whose promises extend its lease. Also
-    /// records the new list's number in the lock, which marks that list as active. Succeeds only if
-    /// `session` holds the lock, and the lock has not changed since `index`.
+    /// Publishes a new list of voters: the peers that extend the leader's lease by promising not to
+    /// take the lock. The transaction activates the list by storing the list's number in the lock.
+    /// It fails if `session` does not hold the lock, or if the lock has changed since `index`.
     SetVoters {
         /// The session that holds the lock.
         session: SessionId,
@@ -139,9 +140,9 @@ pub enum Change {
         /// marked as active.
         voters: Option<Voters>,
     },
-    /// Marks a failed leader's lock as released, so that other hosts may acquire it without
-    /// waiting. This declares that the failed leader's VIP is gone. It is sent by a voter that has
-    /// waited out that leader's lease, but cannot lead itself.
+    /// Marks a failed leader's lock as released, which tells the other hosts that the VIP is gone
+    /// and that they may acquire the lock at once. The sender is a peer that used to extend the
+    /// failed leader's lease, and has waited for that lease to end, but cannot lead itself.
     Free {
         /// The index that the lock must still have.
         index: u64,
@@ -171,12 +172,12 @@ pub enum Change {
         registered: bool,
         /// The session that gets the lock, and its trigger value.
         successor: Successor,
-        /// Whether the handover fulfils a switchover request, whose key the transaction then
-        /// deletes.
+        /// Whether an operator asked for this handover with a switchover request. If so, the
+        /// transaction also deletes the key that stores the request.
         ///
-        /// The handover succeeds even if that request has been withdrawn or replaced meanwhile. By
-        /// then this host has removed the VIP, and falling back to a plain release would let an
-        /// arbitrary host take it.
+        /// The handover goes ahead even if the operator has withdrawn or replaced the request
+        /// meanwhile. This host has already removed the VIP by then, and a plain release would let
+        /// an arbitrary host take it.
         requested: bool,
     },
     /// Writes this host's candidate entry, the key that advertises it as fit to lead. The given
@@ -187,8 +188,8 @@ pub enum Change {
     RegisterDemoted(SessionId),
     /// Deletes this host's candidate entry, provided that the given session holds it.
     UnregisterCandidate(SessionId),
-    /// Writes this host's member entry: the key by which a running host that cannot lead tells the
-    /// leader where to send heartbeats. The entry needs no session.
+    /// Registers this host as a member: a host that is running, but cannot lead. The member's key
+    /// in the store tells the leader where to send heartbeats. Writing the key needs no session.
     RegisterMember,
     /// Deletes a member entry if it has not changed since `index`.
     UnregisterMember {
@@ -202,12 +203,11 @@ pub enum Change {
         /// The index at which the request was written.
         index: u64,
     },
-    /// Detaches this group from a session that other groups keep using, and that therefore cannot
-    /// be destroyed. Afterwards, the session does not hold this group's lock, and can no longer get
-    /// it.
+    /// Ends this group's use of a session that cannot be destroyed, because other groups still use
+    /// it. Afterwards, the session does not hold this group's lock, and cannot acquire it.
     ///
-    /// Succeeds only if the lock is still in the state `seen`. Unlike a release, this does not tell
-    /// other hosts that this host's VIP is gone.
+    /// The transaction fails unless the lock is still in the state `seen`. Unlike a release, it
+    /// does not tell other hosts that this host has removed the VIP.
     DetachSession {
         /// The session that this group detaches from.
         session: SessionId,
@@ -384,8 +384,8 @@ pub enum FailureKind {
     Changed,
     /// The store's ACL denied the request.
     Denied,
-    /// There was no usable response: a timeout, a failed connection, HTTP 5xx or 429, or a
-    /// malformed body. The store may still have applied the request.
+    /// The request got no usable response, so it is unknown whether the store has applied it. The
+    /// cause is a timeout, a failed connection, HTTP 5xx or 429, or a malformed body.
     Unavailable,
     /// The store rejected the request as invalid, and would reject a retry too.
     Refused,

@@ -25,8 +25,8 @@ pub struct Candidate {
     pub lock_delay: Duration,
     /// Where the host receives heartbeats, or `None` if it receives none.
     pub contact: Option<Contact>,
-    /// The host's machine id. Set only if the host can be a voter: a peer that promises not to take
-    /// the lock, so that the leader can keep the VIP while the store is down.
+    /// Identifies the machine as a voter: a peer whose promises not to take the lock let the leader
+    /// keep the VIP while the store is down. `None` if the host cannot be a voter.
     pub machine: Option<MachineId>,
     /// A fingerprint of the host's configured VIPs, if the entry states one.
     pub addresses: Option<AddressesId>,
@@ -53,8 +53,8 @@ pub struct Member {
     pub index: u64,
     /// Where the host receives heartbeats.
     pub contact: Contact,
-    /// The host's machine id. Set only if the host can be a voter: a peer that promises not to take
-    /// the lock, so that the leader can keep the VIP while the store is down.
+    /// Identifies the machine as a voter: a peer whose promises not to take the lock let the leader
+    /// keep the VIP while the store is down. `None` if the host cannot be a voter.
     pub machine: Option<MachineId>,
 }
 
@@ -124,11 +124,12 @@ pub struct GroupRead {
     /// The version of vip-elector in each candidate's and witness's entry that has one, by session.
     /// The text is not validated, and the election does not use it.
     pub versions: Vec<(SessionId, String)>,
-    /// The reports that the hosts publish under `<trigger key>/reports/<trigger value>`, as pairs
-    /// of host name and raw content. The election does not parse the content.
+    /// The name and unparsed content of two kinds of keys:
     ///
-    /// The list also carries the keys that mark a VIP as removed from the group. Their names
-    /// contain a slash, which a host's name never does.
+    /// - The status report that each host publishes under `<trigger key>/reports/<trigger value>`.
+    ///   Its name here is the host's name. The election does not use these reports.
+    /// - The keys `held/<IP>` and `removed/<IP>`, which record that the group serves a VIP, or that
+    ///   a VIP was removed. The slash tells them apart from host names.
     pub reports: Vec<(String, Arc<[u8]>)>,
 }
 

@@ -34,9 +34,12 @@ pub enum Seen {
 /// The evaluated state of the health check.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// The Consul agent has never listed the check. This is also the state if the agent stops
-    /// listing a check that the session is bound to. The daemon need not react then, because Consul
-    /// itself ends the session if the check is really gone.
+    /// The Consul agent does not list the check, and the daemon does not treat that as a failure.
+    /// There are two cases:
+    ///
+    /// - The agent has never listed the check.
+    /// - The agent has stopped listing a check to which the session is bound. If that check is
+    ///   really gone, Consul ends the session by itself.
     NeverSeen,
     /// The check passes.
     Passing,
@@ -53,14 +56,16 @@ pub enum Verdict {
     Dropped,
 }
 
-/// Tracks the state of one Consul health check. While the agent does not respond, the last known
-/// state is kept. Unless that state is a failure, it becomes stale after a grace period.
+/// Tracks the state of one Consul health check, by the responses of the local agent.
+///
+/// If the agent stops responding, the tracker keeps reporting the check's last known state. After a
+/// grace period it reports `Stale` instead, unless the check had failed or was removed.
 #[derive(Clone, Debug)]
 pub struct CheckTracker {
     /// The check's state, as evaluated after the agent's latest response.
     last: Verdict,
-    /// When the check last passed. If the agent has never listed the check, when the agent last
-    /// responded.
+    /// The start of the grace period after which the check's state becomes stale. This is when the
+    /// check last passed or, for a check in the state `NeverSeen`, when the agent last responded.
     fresh_at: Timestamp,
     agent: Agent,
 }

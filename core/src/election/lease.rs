@@ -80,18 +80,23 @@ pub const MISSED_HEARTBEATS: u32 = 6;
 /// pause of the process, and a killed daemon that its supervisor restarts within 0.2 s.
 const MIN_HEARTBEAT_TIMEOUT: Duration = Duration::from_millis(600);
 
-/// The minimum heartbeat timeout if the lock-delay is below `STRICT_LOCK_DELAY` (2.5 s). With such
-/// a lock-delay, an unnecessary failover is brief. Waiting longer for a leader that may only be
-/// paused would cost more downtime than it avoids.
+/// The minimum time without heartbeats after which a leader may be considered dead, if the
+/// lock-delay is below `STRICT_LOCK_DELAY` (2.5 s).
+///
+/// This is lower than the usual minimum, because a short lock-delay makes a needless failover
+/// brief. Waiting longer for a leader that might only be paused would cost more downtime than it
+/// saves.
 const MIN_HEARTBEAT_TIMEOUT_IF_SHORT: Duration = Duration::from_millis(400);
 
-/// How often the daemon refreshes its liveness check if the lock-delay is short and there is no
-/// fence. A dead daemon's session must then last until the kernel has nearly removed its VIP, so
-/// the last refresh must be recent.
+/// The longest interval between refreshes of the daemon's liveness check, on a host where the
+/// kernel cannot end the VIP within the lease (a short lock-delay, and no nftables fence).
 ///
-/// A refresh becomes due after three quarters of this interval. It is sent when the store next
-/// confirms the lock, at most a third of a second later. That time plus [`KERNEL_LATENESS`] is less
-/// than the two seconds that [`LeaseParams::min_liveness_ttl`] allows.
+/// If the daemon dies on such a host, its session must last until the kernel has nearly removed the
+/// VIP. The session ends when the check expires, so the last refresh must be recent.
+///
+/// A refresh is due after 300 ms (three quarters of this interval), and is sent with the next lock
+/// confirmation, at most 333 ms later. These 633 ms plus [`KERNEL_LATENESS`] fit into the two
+/// seconds that [`LeaseParams::min_liveness_ttl`] reserves.
 const STRICT_REFRESH_INTERVAL: Duration = Duration::from_millis(400);
 
 /// The settings of a group from which its leases are computed.
@@ -121,8 +126,8 @@ pub enum KernelLifetime {
     Unlimited,
 }
 
-/// Returns the lifetime (`valid_lft`), in seconds, for a VIP whose lease ends after `left`, when
-/// nftables starts to drop its packets.
+/// Returns the lifetime (`valid_lft`), in seconds, for a VIP that nftables will mute at the end of
+/// the lease. `left` is the time until that end.
 ///
 /// The lifetime is longer than the lease, so that the VIP survives any pause of the daemon that
 /// ends within the lease. Including [`KERNEL_LATENESS`], the VIP is gone at most 2.5 s after the
@@ -222,10 +227,11 @@ impl LeaseParams {
         self.kernel_lease && self.lock_delay >= STRICT_LOCK_DELAY
     }
 
-    /// Returns the lock-delay with which this host creates its sessions in Consul.
+    /// Returns the value for the `LockDelay` field of this host's Consul sessions.
     ///
-    /// This is the shortest lock-delay that the host may use as leader. Standbys time their own
-    /// wait, and a longer value would make Consul refuse the lock to a standby that has already
+    /// A leader may switch between a long lock-delay and a short one (for the fast takeover). This
+    /// returns the short one if it is available. Standbys enforce the lock-delay with their own
+    /// timers. With the long value, Consul would refuse the lock to a standby that had already
     /// waited long enough.
     pub fn session_lock_delay(&self) -> Duration {
         self.direct().lock_delay
@@ -326,9 +332,10 @@ impl LeaseParams {
         let third = ttl / 3;
         let spare = ttl.saturating_sub(self.direct().lock_delay) / 2;
         if self.may_be_direct() && spare >= STRICT_REFRESH_INTERVAL {
-            // Refresh often enough that, if this leader dies, the check stays valid for more than
-            // one short lock-delay. A standby takes the lock after that time, but would have to
-            // restart its wait if the session ended first.
+            // With the fast takeover, a standby takes the lock one lock-delay after this leader
+            // dies. If the liveness check expired earlier, the store would end the session, and the
+            // standby would have to start waiting again. So refresh often enough that the check
+            // always has more than that lock-delay left.
             third.min(spare)
         } else if self.kernel_suffices() || !self.manage_vip {
             third
@@ -350,9 +357,9 @@ impl LeaseParams {
         };
         let few = (interval * MISSED_HEARTBEATS).max(min);
         if !self.keeps(Rule::HeartbeatTimeoutOutlastsKernel) || self.is_fenced() {
-            // An idle standby sleeps until the heartbeat timeout, but a fast takeover is due one
-            // lock-delay after the last heartbeat. Cap the timeout at that lock-delay, so that the
-            // standby wakes in time.
+            // With the fast takeover, a standby should take the lock one lock-delay after the last
+            // heartbeat. But an idle standby wakes up only when the heartbeat timeout expires. So
+            // the timeout must not be longer than the lock-delay.
             return match self.may_be_direct() && self.direct() == *self {
                 true => few.min(self.lock_delay),
                 false => few,
@@ -362,8 +369,9 @@ impl LeaseParams {
         few.max(kernel.saturating_sub(self.lock_delay))
     }
 
-    /// Returns the longest lifetime that the VIP is ever given. Returns zero if the kernel never
-    /// removes the VIP by itself, because no wait would help then.
+    /// Returns the longest lifetime (`valid_lft`) that the VIP is ever given. Callers use it to
+    /// make standbys wait until the kernel has removed a dead leader's VIP. Returns zero if the
+    /// VIP's lifetime is unlimited, because waiting for the kernel is then pointless.
     fn longest_kernel_lifetime(&self) -> Duration {
         match self.kernel_lifetime(self.usable_span()) {
             Some(KernelLifetime::Seconds(seconds)) => Duration::from_secs(seconds),
@@ -398,9 +406,12 @@ impl LeaseParams {
         rarely.min(self.ttl / 4).max(often)
     }
 
-    /// Returns how long the store may take to confirm the lock before the response is useless. The
-    /// lease counts from the request, so a slow response uses it up. The remainder must cover a VIP
-    /// lifetime of one second or, with a short lock-delay, the time until the next confirmation.
+    /// Returns the longest response time at which the store's confirmation of the lock is still
+    /// useful.
+    ///
+    /// A lease starts when the request is sent, so a slow response leaves little of it. Normally,
+    /// enough must be left to give the VIP a kernel lifetime of one second. With a short
+    /// lock-delay, enough must be left to last until the next confirmation.
     pub fn longest_answer(&self) -> Duration {
         match self.is_removed_in_time() {
             true => self.longest_answer_for_lifetime(),
@@ -408,9 +419,11 @@ impl LeaseParams {
         }
     }
 
-    /// Returns how long the store may take to confirm the lock if nftables (the fence) ends the
-    /// VIP. The fence is not limited to whole seconds, so it can use a lease that is nearly over.
-    /// Without a fence, this equals [`longest_answer`](Self::longest_answer).
+    /// Like [`longest_answer`](Self::longest_answer), but assumes that the nftables fence, if the
+    /// host has one, mutes the VIP at the end of the lease.
+    ///
+    /// The store may then be slower. A VIP's lifetime in the kernel needs at least a whole second
+    /// of the lease, whereas the fence works with any remainder.
     pub fn longest_fenced_answer(&self) -> Duration {
         match self.may_end_fenced() {
             true => self.time_beyond_confirm(),
@@ -422,9 +435,12 @@ impl LeaseParams {
         self.usable_span().saturating_sub(self.confirm_interval())
     }
 
-    /// Returns whether the VIP can stay up until the very end of a long lease. Near that end, even
-    /// the shortest kernel lifetime, one second, would outlast the lease. So this requires the
-    /// fence, which drops the VIP's packets exactly on time.
+    /// Returns whether the nftables fence can take over from the VIP's kernel lifetime in the last
+    /// seconds of a lease.
+    ///
+    /// Near the end of the lease, the VIP's lifetime cannot be refreshed any more, because even the
+    /// minimum of one second could outlast the lease. The fence drops the VIP's packets exactly on
+    /// time, so with it the VIP can stay up for the whole lease.
     pub(crate) fn may_end_fenced(&self) -> bool {
         self.has_fence && self.is_removed_in_time()
     }
@@ -446,9 +462,10 @@ impl LeaseParams {
             left.as_secs() + 1
         };
         match seconds.min(MAX_KERNEL_LIFETIME) {
-            // The lease has no room for a whole second, but the kernel accepts no shorter lifetime,
-            // so use 1 s. A running daemon still removes the VIP on time. If the daemon dies, the
-            // kernel may remove it too late, which is why such a short lock-delay causes a warning.
+            // With such a short lock-delay, even the kernel's minimum lifetime of 1 s may outlast
+            // the lease. Use 1 s anyway: a running daemon removes the VIP on time by itself. If the
+            // daemon dies, the kernel may remove the VIP too late, which is why this configuration
+            // causes a warning.
             0 if self.lock_delay < STRICT_LOCK_DELAY => Some(KernelLifetime::Seconds(1)),
             0 => None,
             seconds => Some(KernelLifetime::Seconds(seconds)),

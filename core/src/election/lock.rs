@@ -12,8 +12,9 @@ use crate::election::voters::ListNumber;
 pub struct LockRead {
     /// The index that the next watch continues from. Never 0.
     pub index: u64,
-    /// The index at which the key was created, or 0 if there is no key. A store that reuses indexes
-    /// after a restore, such as etcd, always reports [`REUSES_INDEXES`].
+    /// The store's index at which the key was created, or 0 if there is no key. On etcd, this is
+    /// always the placeholder [`REUSES_INDEXES`], because etcd reuses indexes after a restore from
+    /// a snapshot.
     pub created: u64,
     /// The state of the lock.
     pub state: LockState,

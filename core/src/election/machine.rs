@@ -76,8 +76,10 @@ use crate::election::voters::VOUCH_GRACE;
 /// other requests have their own timeouts.
 const CALL_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// How long less urgent store requests are delayed after the lock has gone to another leader. They
-/// would slow down the read with which the new leader confirms its lock: a read that overlaps with
+/// How long a host postpones its less urgent store requests after the lock has gone to another
+/// leader.
+///
+/// The new leader confirms the lock with a read at that moment, and a read that overlaps with
 /// another request takes several times as long.
 const LOW_PRIORITY_DELAY: Duration = Duration::from_millis(50);
 
@@ -244,9 +246,12 @@ impl Machine {
         }
     }
 
-    /// Returns whether this host would step down if another machine claimed the VIP. That is so
-    /// only for a group's first leader that an operator has let skip the initial wait for an unused
-    /// VIP. The caller reports such a claim as [`Event::Probed`].
+    /// Returns whether this leader would step down if another machine announced the VIP. If so, the
+    /// caller must report such an announcement as [`Event::Probed`].
+    ///
+    /// This applies only in a new group. Its first leader normally probes for a while that the VIP
+    /// is unused. If an operator has let it skip that wait, it watches for conflicts afterwards
+    /// instead.
     pub fn heeds_claims(&self) -> bool {
         self.core.first_leader.skips_wait() && self.leads()
     }
@@ -263,8 +268,8 @@ impl Machine {
         self.deadlines().into_iter().min()
     }
 
-    /// Returns the next deadline, ignoring the one for a timeout of the leader's heartbeats. This
-    /// is for a caller that monitors those heartbeats itself. It must report
+    /// Returns the next deadline, leaving out the timer that detects missing heartbeats from the
+    /// leader. Use this if the caller monitors the heartbeats itself. The caller must then report
     /// [`Observation::Listened`] before the next step.
     pub fn deadline_without_heartbeats(&self) -> Option<(Timestamp, DeadlineReason)> {
         let mut deadlines = self.deadlines();
@@ -282,8 +287,9 @@ impl Machine {
             && !self.core.vouching.is_suspended()
     }
 
-    /// Returns whether this host is a voter of a leader that has a short lease, so that the lease
-    /// depends on this host's replies to heartbeats.
+    /// Returns whether the leader depends on prompt replies from this host to its heartbeats. That
+    /// is so if this host is one of the peers whose replies extend the leader's lease, and that
+    /// lease is shorter than usual.
     pub fn vouches_for_short_lease(&self) -> bool {
         let Some(voters) = self.core.last_list_with_us() else {
             return false;

@@ -56,12 +56,12 @@ impl Attempt {
 /// The maximum number of requests that a [`Series`] has in flight if the store responds to none.
 const MAX_IN_FLIGHT: u32 = 8;
 
-/// A periodic store request, of which several may be in flight: the next one is sent without
-/// waiting for the response to the previous one.
+/// Schedules a periodic store request. Each request is sent on time, even if earlier ones are still
+/// waiting for their responses.
 ///
-/// Abandoning and resending a slow request would never get a response from a store that is always
-/// slow. Waiting for the response first would waste time in which a second request could have
-/// succeeded.
+/// Overlapping requests avoid two problems. If a slow request were cancelled and resent, a store
+/// that is always slow would never get to respond. If the next request waited for the response, one
+/// hanging request would block others that could succeed.
 #[derive(Debug)]
 pub(crate) struct Series {
     due: Timestamp,
@@ -103,11 +103,12 @@ impl Series {
         }
     }
 
-    /// Sends a request if one is due, and schedules the next one after `interval`, even if no response
-    /// arrives. `counts` is the time for which a response remains useful, and limits the timeout.
+    /// Sends a request if one is due, and schedules the next one for `interval` later. The
+    /// parameter `counts` says for how long a response stays useful, and limits the request's
+    /// timeout.
     ///
-    /// Returns `true` if a request was sent while an earlier one is still in flight, and therefore
-    /// overdue.
+    /// Returns `true` if it has sent a request although an earlier one is still unanswered, which
+    /// means that the store is slow.
     pub(super) fn send_if_due(
         &mut self,
         outbox: &mut Outbox,

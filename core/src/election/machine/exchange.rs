@@ -33,13 +33,13 @@ pub enum Event {
     },
     /// The VIP task has reported the VIP's state in the kernel.
     Vip(VipReport),
-    /// The file that tells the next process about this process's session was written, or the write
-    /// has failed.
+    /// The result of `Action::Remember`, which saves the state of this process's session to a file
+    /// for the next process.
     Remembered {
         /// The id from [`Action::Remember`].
         op: OpId,
-        /// Whether the next process is sure not to find an older session record: the new record was
-        /// written, or the old one was at least removed.
+        /// Whether the file no longer contains an outdated session record. This is `true` if the
+        /// write has succeeded, and also if it has failed but the old file was removed.
         kept: bool,
     },
     /// A datagram with a valid signature has arrived from another host.
@@ -99,13 +99,14 @@ pub enum Event {
     Moved(Option<Contact>),
     /// This host's health has changed.
     Health(Health),
-    /// The process is about to stop, and [`Event::Stop`] will follow. Until then, this host is no
-    /// longer a candidate, but still answers the leader's heartbeats to extend its lease.
+    /// Announces that the process is about to stop: [`Event::Stop`] will follow. The host withdraws
+    /// as a candidate now. It keeps answering heartbeats until the stop, because the leader's lease
+    /// may depend on those answers.
     Withdraw,
     /// The machine must give up the VIP, the lock and the session, and then stop.
     Stop,
-    /// It is this group's turn to give up its lock, if it still wants to. Only a limited number of
-    /// one process's groups may hand over at a time.
+    /// Permits this group to give up its lock now, if it still wants to. A process with many groups
+    /// uses these permits to limit how many of them hand over at the same time.
     Permit,
 }
 
@@ -117,9 +118,11 @@ pub enum Observation {
     /// The process's shared UDP socket has answered heartbeats for this group, promising the leader
     /// not to take the lock. The last such promise was made at or before `at`.
     Vouched { at: Timestamp },
-    /// The process has been listening for heartbeats without a pause, from the last step up to
-    /// `until`. Heartbeats that are missed while the process is frozen must not count against the
-    /// leader.
+    /// The process has been running and listening for heartbeats all the time between the previous
+    /// call of `Machine::step` and `until`.
+    ///
+    /// Without this report, the machine would take a long gap between two calls for a frozen
+    /// process, and would not blame the leader for heartbeats that are missing in that gap.
     Listened { until: Timestamp },
 }
 

@@ -58,9 +58,9 @@ pub struct Options {
     pub peer_interval: Option<Duration>,
     /// How other hosts reach this one by UDP when the group starts. `None` if they cannot.
     pub first_contact: Option<Contact>,
-    /// The ID of this machine, with which the host takes part in vouching: peers extend the
-    /// leader's lease by promising not to take the lock, even while the store is unreachable.
-    /// `None` turns vouching off.
+    /// This machine's ID for vouching, or `None` to turn vouching off. Vouching means that peers
+    /// promise the leader not to take the lock, which extends its lease even while the store is
+    /// unreachable.
     pub machine: Option<MachineId>,
     /// Whether this host is a witness: it helps to extend the leader's lease by answering
     /// heartbeats, but never leads itself.
@@ -79,12 +79,12 @@ pub struct Options {
     /// The check that must pass before this host adds a VIP that is new to the group. With `None`,
     /// no VIP is treated as new.
     pub new_address_check: Option<NewAddressCheck>,
-    /// Whether the option `address-lifetime` is set, which lets the VIP stay on the interface long
-    /// after the lease has ended, with its traffic blocked. Another host may therefore have led
-    /// since the previous process added the VIP.
+    /// Whether the option `address-lifetime` is set. With it, the VIP may stay on the interface,
+    /// muted, long after the lease has ended.
     ///
-    /// So at startup, the VIP is removed, and probed before it is added again. The removal is
-    /// necessary because the kernel drops replies to a ping for an address that it has itself.
+    /// A VIP that is found at startup then does not prove that no other host has led meanwhile. The
+    /// daemon therefore removes it, and probes before adding it again. Removing comes first because
+    /// the kernel drops ping replies from an address that it has itself.
     pub has_long_lifetime: bool,
     /// Whether a leader hands over if no standby can reach its VIP.
     pub hands_over_if_unreachable: bool,

@@ -117,13 +117,14 @@ impl Machine {
         }
     }
 
-    /// Returns the IP addresses of the group's known hosts. With them,
-    /// [`ProbeForHolder`](super::Action::ProbeForHolder) can recognise an outside machine that uses
-    /// only some of the group's VIPs. Such a machine does not block a takeover, but the caller must
-    /// keep those VIPs off this host.
+    /// Returns the IP addresses of the group's known hosts, so that
+    /// [`ProbeForHolder`](super::Action::ProbeForHolder) can tell them from outside machines.
     ///
-    /// Returns `None` if any reply must block the takeover, because the program that managed the
-    /// VIPs before, such as keepalived, may still be running.
+    /// For example, a group has two VIPs, and an unrelated server uses one of them. That server
+    /// does not block a takeover, but the caller must not add the duplicated VIP.
+    ///
+    /// Returns `None` if an outside machine must block the takeover too. That is so while the
+    /// program that managed the VIPs before, such as keepalived, may still be running.
     pub fn hosts_if_duplicates(&self) -> Option<Vec<IpAddr>> {
         (!self.core.may_have_conflicting_host()).then(|| self.core.old_holder.hosts())
     }

@@ -15,15 +15,16 @@ use crate::election::voters::ListNumber;
 /// higher priority. Better candidates therefore go first.
 const RANK_PAUSE: Duration = Duration::from_millis(30);
 
-/// The delay between the turns of equal-priority candidates to acquire a lock whose key was
-/// missing. Without it, the host that started first would take the locks of all groups. Applies
-/// only if equal candidates take turns at all.
+/// When candidates of equal priority take turns at acquiring a lock whose key was missing, each
+/// waits this much longer than the one before. Otherwise the host that started first would take the
+/// locks of all groups.
 const RANK_DELAY_IF_VACANT: Duration = Duration::from_secs(1);
 
-/// The longest delay between the turns of equal-priority candidates to acquire a new lock, before
-/// any other leader has been seen. Below this limit, the delay is half a lock-delay. It scales that
-/// way because more groups need a longer lock-delay, and also more time to see which locks the
-/// other hosts have taken.
+/// The upper limit on the delay between two candidates' attempts to acquire a new group's lock, if
+/// they have equal priority and have not seen another leader yet.
+///
+/// Below this limit, the delay is half a lock-delay. Sites with more groups have a longer
+/// lock-delay, and their hosts also need more time to see which locks the others have taken.
 const MAX_RANK_DELAY: Duration = Duration::from_secs(10);
 
 /// The maximum number of better candidates that add to a candidate's wait.

@@ -1,9 +1,11 @@
-//! Pure: rules that decide when a host probes its neighbours, and when a standby replaces a leader
-//! that is cut off from the VIP's network.
+//! Pure: rules that detect a host that is cut off from the VIP's network, and that replace a leader
+//! in that situation.
 //!
-//! A standby ends the session of such a leader if a third machine replies to the standby's probe
-//! and the leader's host does not. Both hosts probe by ARP or NDP, so lost heartbeats alone replace
-//! no leader. This is safe, because standbys wait for the lock-delay however a session has ended.
+//! Hosts test their connectivity by probing their neighbours with ARP or NDP. Once the leader has
+//! found itself cut off, a standby probes too. If the standby reaches some other machine but not
+//! the leader's host, it ends the leader's session. Lost heartbeats alone do not trigger this.
+//!
+//! Ending the session is safe, because the next leader must still wait for the lock-delay.
 
 use core::net::IpAddr;
 
@@ -18,9 +20,10 @@ use crate::election::status::Feature;
 use crate::election::time::Timestamp;
 
 impl MachineContext {
-    /// Checks whether this host, which has just lost its lock, is cut off from the VIP's network,
-    /// by probing its neighbours. If a standby ended its session for that reason, it must not win
-    /// the lock again. The probe is skipped if a standby has recently replied to a heartbeat.
+    /// Probes the neighbours after this host has lost its lock, to find out whether it is cut off
+    /// from the VIP's network. A standby may have deposed this host for being cut off, and this
+    /// host should then not win the lock back. No probe is needed if a standby has recently replied
+    /// to a heartbeat.
     pub(crate) fn probe_after_lock_loss(&mut self, now: Timestamp) {
         let is_heard = self.standby_replied_at() >= Some(now.before(self.params.voter_timeout()));
         if self.may_step_down() && !is_heard && self.standby_host().is_some() {
@@ -37,9 +40,9 @@ impl MachineContext {
     ) {
         let if_alone = match leads {
             true => self.standby_host().is_some(),
-            // A standby whose only known neighbour is the leader's host cannot conclude much if
-            // that host does not reply: the leader may be dead, or cut off itself. So the standby
-            // considers itself cut off only if it already did, and still gets no heartbeats.
+            // If the leader's host is the only known neighbour, an unanswered probe is ambiguous:
+            // the fault may be on either side. So such a probe never makes a standby newly cut off.
+            // A standby that was cut off before stays so, unless heartbeats are arriving again.
             false => self.connectivity.is_unanswered() && !self.listener.receives_heartbeats(),
         };
         self.connectivity
@@ -47,8 +50,8 @@ impl MachineContext {
         self.listener.record_neighbours(now, neighbours);
     }
 
-    /// Returns whether the leader's heartbeats are arriving, and this host's last probe of its
-    /// neighbours has not gone unanswered.
+    /// Returns whether the leader's heartbeats are arriving. Always returns `false` while this host
+    /// considers itself cut off because its neighbours did not answer a probe.
     pub(crate) fn receives_leader_heartbeats(&self) -> bool {
         !self.connectivity.is_unanswered()
             && self

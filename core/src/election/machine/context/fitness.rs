@@ -40,8 +40,8 @@ impl MachineContext {
         !self.departure.is_stopping() && (can_lead || self.params.options.witness)
     }
 
-    /// Returns whether this host, if it leads, should step down in favour of any healthy host,
-    /// because its health is stale or it is drained.
+    /// Returns whether this host should give up the lead as soon as a healthy host can take over.
+    /// That is so if it is drained, or if its health check has not been seen passing for too long.
     pub(crate) fn should_step_down(&self) -> bool {
         (*self.health.checks() == Health::Stale
             || self.is_drained() && !self.departure.wants_permit())
@@ -66,14 +66,14 @@ impl MachineContext {
             && !self.params.addresses_to_hold().is_empty()
     }
 
-    /// Returns why this host cannot lead if it has no VIP that it may add, because an operator has
-    /// removed them from the group, or because they are new and still being probed. Returns `None`
-    /// while this host holds a VIP.
+    /// Returns the reason if none of this host's configured VIPs may be added, which keeps it from
+    /// leading. A VIP may not be added if an operator has removed it from the group, or if it is
+    /// new and still being probed. Returns `None` while this host holds a VIP.
     fn no_usable_vip_blocker(&self) -> Option<&Blocker> {
         let report = self.vip.report()?;
         let removed = self.group.tombstones().blocker();
-        // Probing of new VIPs is suspended while the interface has a problem, such as a lost
-        // carrier. In that case, report that problem instead of the unfinished probing.
+        // An interface problem, such as a lost carrier, suspends the probing of new VIPs. If there
+        // is one, report it, because it is the reason why the probing does not finish.
         let new = self.new_addresses.blocker();
         let new = new.map(|new| report.blocker.as_ref().unwrap_or(new));
         removed.or(new).filter(|_| !report.held)

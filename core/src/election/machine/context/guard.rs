@@ -15,11 +15,12 @@ use crate::election::voters::{ListNumber, Voters};
 
 impl MachineContext {
     /// Returns the minimum wait before taking a lock that its leader has lost without releasing it.
-    /// `list` identifies that leader's list of voters, the peers that could extend its lease.
+    /// `list` is the number of that leader's voter list, which names the peers that could extend
+    /// its lease.
     ///
-    /// The list states the leader's lock-delay. This host trusts that value only if it is on the
-    /// list, and has seen the leader hold the lock with it. Otherwise it waits for the longest
-    /// lock-delay that it knows.
+    /// The voter list also states the leader's lock-delay. That value is used if the list names
+    /// this host, and this host has seen the list in effect while the leader held the lock.
+    /// Otherwise the longest known lock-delay is used.
     pub(crate) fn wait_for(&self, list: Option<ListNumber>) -> Duration {
         match self
             .voters_of(list)
@@ -30,12 +31,12 @@ impl MachineContext {
         }
     }
 
-    /// Returns for how long the leader may rely on a promise from one of these voters not to take
-    /// the lock. That is normally the lock-delay that the leader has published with the list of
-    /// voters.
+    /// Returns for how long a voter's promise not to take the lock is binding. Normally, that is
+    /// the lock-delay that the leader has published in `voters`.
     ///
-    /// A list that came back with a restored snapshot may be outdated, and the leader may have a
-    /// longer lease by now. The longest known lock-delay then applies.
+    /// If the store was restored from a snapshot, `voters` may be an outdated copy, and the leader
+    /// may be using a longer lock-delay by now. In that case, this returns the longest known
+    /// lock-delay.
     pub(crate) fn lock_delay_of(&self, voters: &Voters) -> Duration {
         match self.history.is_restored_list(voters.number) {
             true => voters
@@ -45,12 +46,15 @@ impl MachineContext {
         }
     }
 
-    /// Returns the extra-long wait for an abandoned lock, which applies if other hosts may still be
-    /// extending the last leader's lease, and this host was not one of those voters.
+    /// Returns how long to wait for the lock if this host cannot tell when the last leader's lease
+    /// ends.
     ///
-    /// The wait is the vouching limit, the longest time for which voters can extend a lease without
-    /// the store. The longer of this host's limit and the leader's is used. Returns `None` if the
-    /// leader had no voters, or this host was one of them.
+    /// A leader that has lost its lock keeps its lease for as long as its voters (the peers that it
+    /// has listed) answer its heartbeats. Other hosts do not see those answers, so they must wait
+    /// for the time limit on such extensions. If this host and the leader have different limits,
+    /// the longer one applies.
+    ///
+    /// Returns `None` if the leader had no voters, or this host was one of them.
     pub(crate) fn unlisted_wait(&self, list: Option<ListNumber>) -> Option<Duration> {
         let lease_params = &self.params.lease_params;
         let list_index = self.group.voters().map(|read| read.index);
@@ -95,9 +99,11 @@ impl MachineContext {
         self.has_candidates() && self.params.lease_params.is_managed()
     }
 
-    /// Returns what the transaction that acquires the lock does with the key that lists the
-    /// previous leader's voters. It deletes the key if the lock refers to that list (`guarded`) or
-    /// was `released`. Otherwise it checks that the key does not exist.
+    /// Returns what an acquire of the lock must do with the previous leader's voter list, which is
+    /// a separate key in the store.
+    ///
+    /// The list is deleted if the lock's flags contain the list's number (`guarded`), or if the
+    /// lock was `released`. Otherwise no list should exist, and the acquire fails if one does.
     pub(crate) fn voters_when_taken(&self, guarded: bool, released: bool) -> VotersChange {
         match self.minds_voters() {
             false => VotersChange::Ignored,
@@ -107,16 +113,19 @@ impl MachineContext {
         }
     }
 
-    /// Returns whether the store has a list of the leader's voters. Call this for a lock whose
-    /// flags refer to no such list. `true` then means that an operator or another program has
-    /// overwritten the lock, and that the reference must be written back.
+    /// Returns whether a lock without a voter list number in its flags should have one, because a
+    /// voter list exists in the store. In that case, an operator or another program has overwritten
+    /// the lock, and the number must be written back.
     pub(crate) fn has_lost_guard(&self) -> bool {
         matches!(self.voters_when_marked(), VotersChange::Kept { .. })
     }
 
-    /// Returns how the write that recreates a deleted or overwritten lock treats the list of the
-    /// last leader's voters. If a list exists, its number goes into the lock's flags, so that other
-    /// hosts still respect it. Otherwise the write checks that none exists.
+    /// Returns what the repair of a deleted or overwritten lock must do about the voter list, the
+    /// key that names the peers who may still be extending the last leader's lease.
+    ///
+    /// If that key exists, the repair stores the list's number in the lock's flags, so that other
+    /// hosts keep waiting for that lease. If not, the repair succeeds only while the key is still
+    /// missing.
     pub(crate) fn voters_when_marked(&self) -> VotersChange {
         if !self.minds_voters() || !self.params.lease_params.keeps(Rule::GuardIsRestored) {
             return VotersChange::Ignored;

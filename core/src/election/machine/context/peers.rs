@@ -112,19 +112,20 @@ impl MachineContext {
         Some((self.heartbeats.due_at(), DeadlineReason::Heartbeat))
     }
 
-    /// Tells the peers that this host no longer leads the group, so that they stop promising not to
-    /// take its lock.
+    /// Tells the peers to stop extending this host's lease for this group, which it no longer
+    /// leads.
     ///
-    /// Several groups can share one session and its heartbeats, so the peers mistake the other
-    /// groups' heartbeats for this one's. The message is delayed by `RECOVERY`, which gives a host
-    /// whose lease has merely expired time to lead again.
+    /// The message is needed if several groups share one stream of heartbeats. The heartbeats then
+    /// continue for the other groups, so the peers would not notice the change. The message is
+    /// delayed by `RECOVERY`, which gives a host whose lease has merely expired time to lead again.
     pub(crate) fn decline_vouching(&mut self, now: Timestamp) {
         if self.params.pacing.shares_heartbeats && now >= self.heartbeats.due_at() + RECOVERY {
             self.announce_step_down(now);
         }
     }
 
-    /// Asks the voters to stop extending this host's lease if another host can lead.
+    /// Tells the peers that this host wants to step down. A peer that knows of another host able to
+    /// lead then stops extending this host's lease.
     fn announce_step_down(&mut self, now: Timestamp) {
         if let Some(own) = self.heartbeats.poll_step_down(now, &self.params) {
             let group = self.params.group;
@@ -261,21 +262,22 @@ impl MachineContext {
     pub(crate) fn moved(&mut self, now: Timestamp, contact: Option<Contact>) {
         self.identity.set_contact(contact);
         if contact.is_some() && self.params.options.machine.is_some() {
-            // A clone of this host may have used the new address until now, and promised the leader
-            // from there not to take the lock. The leader cannot tell us apart, so behave as if
-            // this host had just made that promise.
+            // Until now, a clone of this machine may have used our new UDP address, and may have
+            // promised the leader not to take the lock. To the leader, that promise looks like
+            // ours. So honour it, as if this host had just made it.
             self.vouching.promise(now);
             self.review_group();
         }
         self.listener.require_new_heartbeat(now);
     }
 
-    /// Returns whether `received` is the last leader's notification that it has handed the lock to the
-    /// session `own`.
+    /// Returns whether `received` is a valid notification that the leader has handed the lock to
+    /// our session `own`.
     ///
-    /// The sender's session never leads again, so a replayed notification is ignored once another
-    /// leader is seen. A process with many groups accepts the notification from any candidate,
-    /// because its view of the leader may be seconds old.
+    /// Normally, the sender must be the leader that this host is monitoring. That rejects replays
+    /// once the next leader is known, because a session never leads again after a handover. In a
+    /// process with many groups, the known leader may be seconds out of date, so any candidate is
+    /// accepted as the sender.
     pub(crate) fn accept_handover_notification(
         &mut self,
         own: Option<&SessionId>,

@@ -21,11 +21,12 @@ impl MachineContext {
         }
     }
 
-    /// Returns from when on `candidate` should lead instead of this host, or `None` if it should
-    /// not.
+    /// Returns the time at which this leader should hand over to `candidate`, because that host is
+    /// healthier or has a higher priority. Returns `None` if it should not hand over.
     ///
-    /// A VIP that has moved here because it was unreachable on the previous leader is not handed
-    /// back.
+    /// If the VIP was unreachable on the previous leader, `candidate` might be that host. A higher
+    /// priority then causes no handover. Nor does better health, if `hands_over_if_unreachable` is
+    /// set.
     pub(crate) fn preferred_from(&self, candidate: &Candidate) -> Option<Timestamp> {
         let options = &self.params.options;
         let since = self.group.since_of(&candidate.session)?;
@@ -45,9 +46,12 @@ impl MachineContext {
         Some(since + options.preempt_after.filter(|_| is_higher)?)
     }
 
-    /// Returns the host to hand over to when this leader will remain a candidate, as in a
-    /// switchover. Returns `None` if that host would hand the lock straight back, because its
-    /// health check (in `prefer` mode) fails and this host's passes.
+    /// Chooses the successor for a handover after which this host stays a candidate, as in a
+    /// switchover.
+    ///
+    /// Returns `None` if the successor's health check fails and this host's passes. With
+    /// `health-mode: prefer`, such a successor can lead, but would soon hand the lock back to this
+    /// healthier host.
     pub(crate) fn lasting_successor(&self, own: &SessionId, to: Option<&str>) -> Option<Successor> {
         let next = self.successor(own, to)?;
         (self.health.is_failing() || self.passes(self.group.by_session(&next.session)?))

@@ -29,8 +29,9 @@ impl MachineContext {
             || !self.keeps(Rule::OnlyNamedHostPrepares)
     }
 
-    /// Returns whether this host is a switchover target that will lead as soon as another program,
-    /// such as keepalived, has removed the VIP from this host.
+    /// Returns whether this host is ready to take over the VIP from another program on the same
+    /// host, such as keepalived. An operator has named this host in a switchover, and it only has
+    /// to wait until that program removes its copy of the VIP.
     pub(crate) fn inherits(&self) -> bool {
         self.blocker() == Some(&Blocker::Foreign)
             && self.is_named()
@@ -38,9 +39,12 @@ impl MachineContext {
             && self.keeps(Rule::NamedHostPrepares)
     }
 
-    /// Returns whether this host should start the waits that must pass before it acquires the lock.
-    /// Normally only a host that can lead does. The exception is a host named to lead a new group
-    /// while another program, such as keepalived, still has the VIP on it.
+    /// Returns whether this host should prepare to acquire the lock, by creating a missing key and
+    /// probing that the VIP is unused.
+    ///
+    /// Normally only a host that can lead does so. The exception is a migration, for example from
+    /// keepalived: an operator has named this host as the first leader, but the old program still
+    /// has the VIP here.
     pub(crate) fn prepares_to_lead(&self) -> bool {
         self.may_lead() || self.would_lead_first() && self.inherits()
     }
@@ -52,9 +56,9 @@ impl MachineContext {
         }
     }
 
-    /// Updates whether this host is exempt from the wait with which a new group's first leader
-    /// checks that the VIP is unused. An operator grants the exemption by naming the host in a
-    /// switchover. Must be called before the step makes any decision.
+    /// Updates whether this host may skip the wait before a group's first election, in which it
+    /// probes that the VIP is unused. An operator allows that by naming the host in a switchover.
+    /// Call this at the start of each step of the state machine.
     pub(crate) fn update_skipped_wait(&mut self, now: Timestamp) {
         let times = self.failover_times();
         if self
@@ -69,8 +73,10 @@ impl MachineContext {
             .update(now, times, has_foreign_vip, self.is_named(), is_first);
     }
 
-    /// Records that another machine has the VIP, which makes this host step down. Applies only to a
-    /// new group's first leader that has skipped the initial wait for an unused VIP.
+    /// Records that another machine has the VIP, so that this host steps down.
+    ///
+    /// This has an effect only in a new group, and only if an operator has let this host lead
+    /// early, without the usual period of probing that the VIP is unused.
     pub(crate) fn record_conflicting_host(&mut self, now: Timestamp, conflicting_host: Occupant) {
         self.update_skipped_wait(now);
         if !self.first_leader.skips_wait() || !self.keeps(Rule::PreparedLeaderStepsDown) {
@@ -80,17 +86,20 @@ impl MachineContext {
         if self.history.has_trace_of_leader() || target != Some(VipTarget::Absent) {
             self.first_leader.record_conflicting_host(conflicting_host);
         }
-        // After stepping down, this host resets the lock to "never had a leader", so that the
-        // initial wait for an unused VIP applies again. That write may fail. As a fallback, let a
-        // reply from any machine, even one outside the group, block the next acquire.
+        // When it steps down, this host resets the lock to "never had a leader", which forces the
+        // next leader to probe at length that the VIP is unused. That write may fail. So also make
+        // sure that this host does not acquire the lock again while any machine, even one outside
+        // the group, answers for the VIP.
         self.old_holder.include_unknown_hosts();
         self.first_leader.record_occupant(now, conflicting_host);
         self.drop_missed_switchover(now);
     }
 
-    /// Returns when probes showed that the VIP is unused, which a group's first leader must wait
-    /// for before it takes the lock. Returns `None` while it is still probing, and zero if the
-    /// group has had a leader before.
+    /// Returns the time from which the VIP counts as unused. A group's first leader may not take
+    /// the lock before then.
+    ///
+    /// Returns `None` while the probes have not yet established that. Returns `Timestamp::ZERO` if
+    /// no such check is needed, as in a group that has had a leader.
     pub(crate) fn unused_at(&self) -> Option<Timestamp> {
         match self.would_lead_first() {
             true => self.first_leader.unused_at(),
@@ -138,9 +147,11 @@ impl MachineContext {
         self.would_lead_first() && self.prepares_to_lead() && !self.problems.lacks_store()
     }
 
-    /// Returns whether this host checks with a probe, just before it leads, that the previous
-    /// leader no longer answers for the VIP. A group's first leader omits this check because it has
-    /// already probed for much longer, unless it has skipped that wait.
+    /// Returns whether this host must probe the VIP just before it leads, to check that the
+    /// previous leader no longer answers.
+    ///
+    /// A group's first leader normally needs no such probe, because it has just probed the VIP for
+    /// much longer. It does need one if an operator has let it skip that long wait.
     pub(crate) fn probes_for_old_holder(&self) -> bool {
         self.params.options.probes_before_adding
             && self.params.lease_params.keeps(Rule::VipIsProbed)
@@ -156,9 +167,11 @@ impl MachineContext {
             || self.history.has_only_target_led() && !self.old_holder.is_forced()
     }
 
-    /// Returns whether a request that would make this host lead may be sent at `at`, or must wait
-    /// for a probe to show that no other host still answers for the VIP. `lock` is `None` if this
-    /// host's session already holds the lock.
+    /// Checks whether probes have shown that no other host answers for the VIP, so that this host
+    /// may send a request at `at` that would make it the leader.
+    ///
+    /// `lock` is the state of the lock that the request would take. Pass `None` if this host's
+    /// session already holds the lock.
     pub(crate) fn clearance(&self, at: Timestamp, lock: Option<&LockState>) -> Clearance {
         let waits = !self.first_leader.skips_wait()
             && !matches!(lock, None | Some(LockState::Released { .. }));
@@ -172,9 +185,12 @@ impl MachineContext {
         self.old_holder.clearance(at, needed)
     }
 
-    /// Probes for another machine that has the VIP but does not announce it. Only a group's first
-    /// leader that has skipped the initial wait for an unused VIP does this. No timer is needed,
-    /// because this runs whenever the store confirms the lock.
+    /// Makes a leader probe whether another machine has the VIP too. That finds a machine that does
+    /// not announce the VIP by itself.
+    ///
+    /// This is done only in a new group, if an operator has let this host lead without the usual
+    /// period of probing beforehand. No timer is needed, because this runs whenever the store
+    /// confirms the lock.
     pub(crate) fn probe_for_conflicting_host(&mut self, now: Timestamp) {
         let is_wanted = self.first_leader.skips_wait() && self.probes_for_old_holder();
         // Start probing only once the VIP is up here. From then on, other machines' announcements
@@ -185,8 +201,8 @@ impl MachineContext {
     }
 
     pub(crate) fn probe_for_old_holder(&mut self, now: Timestamp) {
-        // The driver runs only one probe at a time. So cancel any probe with which this host is
-        // checking, as a new group's first leader, that the VIP is unused.
+        // The driver runs only one probe at a time, so the new probe replaces any that
+        // `first_leader` has in flight. Stop waiting for that one's result.
         self.first_leader.cancel_probe();
         let here = self.identity.address().map(|address| address.ip());
         let probe = self

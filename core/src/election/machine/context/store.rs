@@ -1,5 +1,5 @@
-//! Pure: rules about store requests that no role owns: the liveness check, the lock-delay query,
-//! and ending old sessions.
+//! Pure: store requests that a host needs as both leader and standby. They refresh the liveness
+//! check, query a session's lock-delay, and destroy this host's old sessions.
 
 use core::time::Duration;
 
@@ -11,8 +11,9 @@ use crate::election::status::Feature;
 use crate::election::time::Timestamp;
 
 impl MachineContext {
-    /// Destroys a session that this host's previous process has left in the store without recording
-    /// it on disk. Such a session is recognised by the key that it still holds for this host.
+    /// Destroys a leftover session of this host's previous process, for the case that its ID was
+    /// not saved on disk. The session is found in the store instead: it still holds this host's
+    /// candidate or witness entry.
     pub(crate) fn end_predecessor(&mut self, now: Timestamp, own: &SessionId) {
         let entries = self.group.other_voters(own);
         if let Some(session) = self.sessions.find_predecessor(&self.params, entries) {
@@ -77,8 +78,8 @@ impl MachineContext {
         let names_us = || {
             let machine = self.params.options.machine;
             self.group.by_session(session).is_some_and(|entry| {
-                // Compare the IP addresses too, or two clones would keep ending each other's
-                // sessions.
+                // Two VMs cloned from one image have the same machine ID and name. Compare the IP
+                // addresses too, or they would keep ending each other's sessions.
                 let [theirs, ours] = [entry.contact, self.identity.contact()]
                     .map(|contact| Some(contact?.address.ip()));
                 machine.is_some()

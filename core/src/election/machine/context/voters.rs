@@ -1,5 +1,8 @@
-//! Pure: rules that extend a leader's lease by its voters' promises not to take the lock, even
-//! after the leader's session has ended.
+//! Pure: rules that let a leader keep the VIP without the store.
+//!
+//! The leader's *voters* are peers that answer its heartbeats with a promise not to take the lock.
+//! These promises extend the leader's lease, and continue to do so if its session in the store has
+//! ended.
 
 use super::MachineContext;
 use crate::election::candidate::Candidate;
@@ -19,8 +22,9 @@ pub(crate) struct SessionlessLeader {
     /// The session that has ended.
     pub(crate) session: SessionId,
     pub(crate) tenure: Tenure,
-    /// Whether the voters are replying. If not, the leader does not acquire the lock again, because
-    /// the voters may have ended its session after finding the VIP unreachable.
+    /// Whether the voters still answer this leader's heartbeats. The leader tries to get the lock
+    /// back only while they do. If they have stopped, they may have ended its session on purpose,
+    /// because they could not reach the VIP.
     pub(crate) is_vouched: bool,
 }
 
@@ -42,16 +46,18 @@ impl MachineContext {
         }
         let value = &self.params.value;
         let others = self.group.others(own);
-        // The leader can use voters only if no other candidate has that feature turned off. A
-        // candidate that merely receives no heartbeats is no obstacle: it still respects the list
-        // of voters, and one of them frees the lock for it after a failure.
+        // A leader may rely on its peers' promises only if no other candidate has vouching turned
+        // off (`machine` is `None`). A candidate that merely receives no heartbeats is fine. It
+        // still respects the voter list, and if the leader fails, a voter releases the lock so that
+        // this candidate can acquire it.
         let mut mute = others.filter(|other| other.machine.is_none());
         let other = mute.find(|other| other.value != *value)?;
         Some(NoVotersReason::CannotVouch(other.value.clone()))
     }
 
-    /// Returns the send time of the newest heartbeat that all voters have answered with a promise
-    /// not to take the lock. The leader's lease may be counted from that instant.
+    /// Returns the instant from which the voters' replies let the leader count its lease. This is
+    /// the send time of the newest heartbeat that every voter has answered. Each answer is a
+    /// promise not to take the lock.
     pub(crate) fn vouched_at(&self) -> Option<Timestamp> {
         self.voter_support
             .vouched_at(&self.params.lease_params, self.identity.address())
@@ -106,7 +112,7 @@ impl MachineContext {
         });
     }
 
-    /// Ends this host's tenure if it is a sessionless leader.
+    /// Stops leading, if this host has been leading on after its store session ended.
     pub(crate) fn end_sessionless_tenure(&mut self, now: Timestamp, reason: StepDownReason) {
         if self.sessionless.take().is_some() {
             self.departure.record_reason(reason);
@@ -114,8 +120,8 @@ impl MachineContext {
         }
     }
 
-    /// Ends the tenure of a sessionless leader if its lease has expired, or if it has another
-    /// reason to step down.
+    /// If this host is still leading after its store session has ended, checks whether it may
+    /// continue. It stops when its lease has expired, or when it has another reason to step down.
     pub(crate) fn check_sessionless_tenure(&mut self, now: Timestamp) {
         let Some(sessionless) = &mut self.sessionless else {
             return;

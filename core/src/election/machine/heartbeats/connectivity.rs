@@ -15,8 +15,8 @@ use crate::election::machine::probes::reachability::REPEAT;
 use crate::election::peer::Neighbours;
 use crate::election::time::Timestamp;
 
-/// The interval between probes of the neighbours while this host or its leader is cut off. Also the
-/// delay before the first probe of a standby that gets no heartbeats.
+/// How often a host probes its neighbours while it, or its leader, is cut off from the network. A
+/// standby that gets no heartbeats from a new leader also waits this long before it first probes.
 pub(crate) const CUT_OFF_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The interval between later probes of a standby that gets no heartbeats. It is long because some
@@ -80,8 +80,11 @@ impl Connectivity {
         (self.due, self.reaches_others) = (now + CUT_OFF_INTERVAL, false);
     }
 
-    /// Records the result of a probe of the neighbours. `is_cut_off_if_alone` decides whether this
-    /// host is cut off if the probed host is its only known neighbour and does not reply.
+    /// Updates whether this host is cut off, from the result of probing its neighbours.
+    ///
+    /// The result `Neighbours::Alone` is ambiguous: only one neighbour is known, the peer that the
+    /// probe was aimed at, and it did not reply. The caller decides that case with
+    /// `is_cut_off_if_alone`.
     pub(crate) fn record_neighbours(
         &mut self,
         now: Timestamp,
@@ -110,9 +113,9 @@ impl Connectivity {
         may_step_down: bool,
         misses_standbys: bool,
     ) -> bool {
-        // `is_isolated` is left over from this host's time as a standby. Nothing would clear it
-        // now, because it is updated by probes of the leader's VIP, which a leader does not send.
-        // So fold it into `cut_off`, which the next probe of the neighbours updates.
+        // Only a standby updates `is_isolated`, so the flag would stay set for as long as this host
+        // leads. Move it into `cut_off`, which a leader does update when it next probes its
+        // neighbours.
         self.cut_off = (core::mem::take(&mut self.is_isolated) || self.cut_off) && may_step_down;
         if !may_step_down {
             return false;

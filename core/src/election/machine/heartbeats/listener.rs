@@ -62,8 +62,8 @@ pub(crate) struct LeaderListener {
     /// Whether the last heartbeat did not ask for a promise not to take the lock. A leader that
     /// normally asks for one stops asking when its lease has expired.
     had_no_vouch_request: bool,
-    /// When the last heartbeat arrived that the process's shared UDP socket has answered by itself,
-    /// without involving this group's state machine.
+    /// The arrival time of the last heartbeat that was answered without this group's state machine.
+    /// The UDP socket that the process's groups share can answer heartbeats by itself.
     answered_by_socket_at: Option<Timestamp>,
     /// Whether the last leader's heartbeats stopped while other machines were reachable, and have
     /// not resumed. Stays `false` if this host was cut off itself, because the missing heartbeats
@@ -149,15 +149,19 @@ impl LeaderListener {
         group
             .by_session(&heartbeat_monitor.leader().session)?
             .contact?;
-        // A long time since the last recorded heartbeat is not enough: heartbeats that the
-        // process's shared socket answers by itself are not recorded here. So also require that the
-        // monitor has found them missing.
+        // The last heartbeat recorded here may be old although heartbeats are arriving, because the
+        // process's shared UDP socket can answer them without passing them on. So report the leader
+        // as unheard only if `is_missed` agrees.
         (heartbeat_monitor.is_missed() && heartbeat_monitor.silence(now) >= time)
             .then(|| heartbeat_monitor.leader().value.clone())
     }
 
-    /// Returns whether the timeout in the leader's last heartbeat shows that its lease is shorter
-    /// than usual. Returns `None` if no heartbeat is known.
+    /// Returns whether the leader is using a shorter lease than usual, or `None` if no heartbeat
+    /// has arrived.
+    ///
+    /// Each heartbeat states after what time without heartbeats the leader may be considered dead.
+    /// The leader derives that timeout from its lease, so a value below this host's default
+    /// indicates a short lease.
     pub(crate) fn leader_has_short_lease(&self, params: &Params) -> Option<bool> {
         let announced = self.heartbeat_monitor.as_ref()?.heartbeat_timeout()?;
         Some(
@@ -194,8 +198,9 @@ impl LeaderListener {
         self.deposing = Some((pending, leader, silence));
     }
 
-    /// Records that this process has been running until `now`, although the state machine was not
-    /// called.
+    /// Records that the process was running and receiving datagrams until `now`. Without this, a
+    /// long gap between two calls of the state machine would be mistaken for a frozen process,
+    /// which restarts the heartbeat timeout.
     pub(crate) fn was_running(&mut self, now: Timestamp) {
         self.due = self.due.map(|due| due.max(now));
     }
@@ -271,10 +276,14 @@ impl LeaderListener {
         verdict
     }
 
-    /// Returns whether this standby may end the silent leader's session now. It may not during the
-    /// pause after an earlier attempt, or after losing the lock itself. A consistent read must also
-    /// have shown that the leader still holds the lock, since the other candidates were asked at
-    /// `requested_at`. If only that read is missing, this requests it.
+    /// Returns whether this standby may now end the session of a leader whose heartbeats have
+    /// stopped. Two conditions must hold:
+    ///
+    /// - This host is not pausing after an earlier attempt, or after losing the lock itself.
+    /// - A consistent read, sent at or after `requested_at`, has shown that the leader still holds
+    ///   the lock. `requested_at` is when the other candidates were asked about the leader.
+    ///
+    /// If only the read is missing, this function requests it.
     pub(crate) fn is_ready_to_depose(&mut self, now: Timestamp, requested_at: Timestamp) -> bool {
         if now >= self.not_before && !self.is_confirmed_since(requested_at) {
             (self.needs_read, self.not_before) = (true, now + DEPOSE_PAUSE);
@@ -330,8 +339,8 @@ impl LeaderListener {
         self.due.map(|at| (at, DeadlineReason::Silence))
     }
 
-    /// Records that the process's socket has answered, on behalf of this group, the heartbeat that
-    /// arrived at `at`.
+    /// Records that a heartbeat, which arrived at `at`, has already been answered. The reply was
+    /// sent by the UDP socket that the process's groups share, instead of by this state machine.
     pub(crate) const fn record_delegated_vouch(&mut self, at: Timestamp) {
         self.answered_by_socket_at = Some(at);
     }
@@ -349,9 +358,9 @@ impl LeaderListener {
         else {
             return false;
         };
-        // Note whether the leader has asked for a promise not to take the lock. The process's
-        // shared socket zeroes the request's ID in a heartbeat that it has already answered, so a
-        // zero counts only in a later heartbeat.
+        // An ID of zero normally means that the leader did not ask for a promise not to take the
+        // lock. But the shared UDP socket also sets the ID to zero in a heartbeat that it has
+        // already answered. Rule that out by comparing the arrival times.
         self.had_no_vouch_request = query_id == 0 && Some(came.0) > self.answered_by_socket_at;
         self.misses_heartbeats = false;
         if announced.from != announced.leader {

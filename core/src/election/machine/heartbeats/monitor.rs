@@ -98,11 +98,12 @@ pub(crate) enum Verdict {
     /// Ask the other candidates whether they hear the leader. `first` is set for the query that
     /// starts a new check.
     Query { first: bool },
-    /// The heartbeat timeout has expired, and no candidate hears the leader. The candidates were
-    /// first asked at `queried_at`.
+    /// The heartbeat timeout has expired, and no other candidate has reported hearing the leader.
+    /// The candidates were first asked at `queried_at`.
     ///
-    /// `alone` is set if the leader may still be alive: either this host may be the one that is cut
-    /// off, or only datagrams are being lost.
+    /// `alone` is `true` if this is too little evidence that the leader is dead. Either this host
+    /// may itself be cut off, or the leader shows other signs of life and only its datagrams are
+    /// being lost.
     TimedOut { queried_at: Timestamp, alone: bool },
 }
 
@@ -170,8 +171,10 @@ impl HeartbeatMonitor {
         )
     }
 
-    /// Returns whether the leader's heartbeats are missing: none has arrived since the timeout was
-    /// last restarted, or the other candidates are being asked about them.
+    /// Returns whether the leader's heartbeats are missing. That is so in two cases:
+    ///
+    /// - No heartbeat has arrived since the heartbeat timeout was last restarted.
+    /// - A heartbeat is so overdue that this host is asking the other candidates about the leader.
     pub(crate) fn is_missed(&self) -> bool {
         self.suspicion.is_some() || self.heartbeat.is_none_or(|last| last.at < self.since)
     }

@@ -11,9 +11,12 @@ use crate::election::pacing::Pacing;
 use crate::election::session::SessionId;
 use crate::election::time::Timestamp;
 
-/// The longest interval at which a group generates heartbeats in a process with many groups, where
-/// the shared UDP socket repeats the last one in between. A group with a long lock-delay generates
-/// one whenever the store confirms its lock, and after this interval if the store is late.
+/// The longest time between two heartbeats from one group's state machine, in a process with many
+/// groups. Peers still get heartbeats at the normal rate, because the process's shared UDP socket
+/// keeps resending the latest one.
+///
+/// With a long lock-delay, the state machine produces a heartbeat whenever the store confirms its
+/// lock. This limit then matters only if a confirmation is late.
 pub const LONGEST_SPARSE_BEAT: Duration = Duration::from_millis(3400);
 
 /// How many heartbeats a leader sends per lock-delay while the store is late and only its peers'
@@ -49,15 +52,18 @@ impl HeartbeatSender {
         self.beat_at
     }
 
-    /// Makes a heartbeat due now. Called when the store has confirmed the lock, so that the
-    /// heartbeat goes out before the VIP's lifetime is extended.
+    /// Schedules the next heartbeat for now. The leader calls this before it extends the VIP's
+    /// lifetime in the kernel. Standbys estimate from the last heartbeat when a dead leader's VIP
+    /// expires, so each extension must be preceded by a heartbeat.
     pub(crate) fn beat_now(&mut self, now: Timestamp) {
         self.beat_at = self.beat_at.min(now);
     }
 
-    /// Records whether the store is late, so that only the peers' replies to heartbeats extend this
-    /// leader's lease. In a process with many groups, the leader then sends heartbeats more often.
-    /// Other leaders always use the full rate.
+    /// Records whether the leader's lease depends on its peers' replies to heartbeats, because the
+    /// store's confirmation of the lock is overdue.
+    ///
+    /// This matters only in a process with many groups. There, a group normally produces heartbeats
+    /// at a reduced rate, and must speed up while it needs the replies.
     pub(crate) fn rely_on_voters(&mut self, now: Timestamp, needs_them: bool, pacing: &Pacing) {
         let is_sparse = pacing.own_beat_interval.is_some();
         if is_sparse && !core::mem::replace(&mut self.needs_voters, needs_them) && needs_them {

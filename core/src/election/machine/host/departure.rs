@@ -1,8 +1,11 @@
-//! Pure: whether this host is shutting down, whether it may give up its lock yet, and why it last
-//! stepped down.
+//! Pure: tracks whether this host is shutting down, whether it may give up its lock yet, and why it
+//! last stepped down.
 //!
-//! Invariant: a withdrawal or a stop is never undone, and a stop implies a withdrawal. A handover
-//! permit is valid only for the step that delivers it.
+//! A shutdown has two stages: the host *withdraws* as a candidate, and then *stops*. A process with
+//! many groups limits concurrent handovers, so a group needs a *permit* to give up its lock.
+//!
+//! Invariant: neither stage of a shutdown is ever undone, and stopping implies withdrawing. A
+//! permit expires at the end of the `Machine::step` call that receives it.
 
 use crate::election::pacing::Pacing;
 use crate::election::status::StepDownReason;
@@ -35,9 +38,11 @@ impl Departure {
         self.is_stopping
     }
 
-    /// Starts a step of the state machine, and records whether it is this group's turn to hand
-    /// over. Also clears the group's request for a turn, which the step makes again if it still
-    /// needs one.
+    /// Resets the handover permit at the start of each step of the state machine. `has_permit` says
+    /// whether the process now allows this group to give up its lock.
+    ///
+    /// Any earlier request for a permit is cleared. If the group still needs one, `take_permit`
+    /// requests it again.
     pub(crate) const fn reconsider(&mut self, has_permit: bool) {
         (self.wants_permit, self.has_permit) = (false, has_permit);
     }
@@ -46,12 +51,12 @@ impl Departure {
         self.wants_permit
     }
 
-    /// Returns `Some` if this group may give up its lock now. Otherwise requests a handover permit,
-    /// because other groups of the process have to go first.
+    /// Returns `Some` if this group may give up its lock now. Otherwise asks the process for a
+    /// permit to do so, and the group keeps leading until the permit arrives.
     ///
-    /// A process with a thousand groups gives up its locks one after the other, and each group
-    /// keeps leading until its permit arrives. While the store is unreachable, no lock can be
-    /// handed over, so no group waits: a process that stops must not leave its VIPs behind.
+    /// Permits keep a process with a thousand groups from handing them all over at once. No permit
+    /// is needed while the store is unreachable. No handover can succeed then, and a stopping
+    /// process must not leave its VIPs behind.
     pub(crate) fn take_permit(&mut self, pacing: &Pacing, is_store_silent: bool) -> Option<()> {
         let may_leave = self.has_permit || is_store_silent || !pacing.handover_needs_permit;
         self.wants_permit = !may_leave;

@@ -33,8 +33,8 @@ pub(crate) struct FlapDamping {
     count: u32,
     /// Why this host last failed to hold the VIP, and when the resulting hold-down ends.
     last: Option<(Blocker, Timestamp)>,
-    /// Whether this host was still barred from being a candidate, after repeated failures to hold
-    /// the VIP, at the last call of `update`.
+    /// Whether this host is temporarily barred from being a candidate, because it has repeatedly
+    /// failed to hold the VIP. Recomputed by `update`.
     is_holding_down: bool,
     /// The index of this host's key below `hosts/`, as it was last read.
     known_at: u64,

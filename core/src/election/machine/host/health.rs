@@ -79,8 +79,8 @@ impl HostHealth {
         self.checks == Health::Drained || reads_group && self.drain == Drain::On
     }
 
-    /// Requires another read to show that this host is not drained, because it may have been
-    /// drained while it had no session.
+    /// Forgets that this host is not drained, until the next read from the store shows that again.
+    /// An operator may have drained the host while it had no session.
     pub(crate) fn recheck_drain(&mut self) {
         if self.drain == Drain::Off {
             self.drain = Drain::Unknown;

@@ -43,9 +43,10 @@ pub(crate) struct FirstLeader {
     /// Whether this host is probing ahead of time, while another program such as keepalived still
     /// has the VIP on this host. It does so only if an operator has named it in a switchover.
     is_ahead: bool,
-    /// The end of the period in which this host steps down if another machine has the VIP. Set only
-    /// if the host probed ahead of time, while another program still had the VIP here. The period
-    /// lasts as long as a normal wait after that program's removal of the VIP would have.
+    /// Until when this host steps down if it finds the VIP on another machine. This safeguard is
+    /// for a host that an operator has let take over from a local program, such as keepalived,
+    /// without the usual wait after that program removes the VIP. The safeguard ends when that wait
+    /// would have ended. `None` if no wait is being skipped.
     skipped_until: Option<Timestamp>,
     /// Another machine that was found to have the VIP. Set until this host has stepped down because
     /// of it.
@@ -58,16 +59,19 @@ impl FirstLeader {
         self.probed_at = None;
     }
 
-    /// Returns whether this host would still be waiting if a switchover had not let it start the
-    /// wait early.
+    /// Returns whether this host is currently skipping the wait before a group's first election,
+    /// because an operator has named it in a switchover. Becomes `false` when the normal wait would
+    /// have ended.
     pub(crate) const fn skips_wait(&self) -> bool {
         self.skipped_until.is_some()
     }
 
-    /// Updates whether this host skips the wait.
+    /// Updates whether this host may skip the wait before a group's first election, in which probes
+    /// of the VIP must go unanswered.
     ///
-    /// `has_foreign_vip` means that another program has the VIP on this host, `is_named` that a
-    /// switchover names this host, and `is_first` that no other host has led.
+    /// - `has_foreign_vip`: another program, such as keepalived, has the VIP on this host.
+    /// - `is_named`: a switchover request names this host.
+    /// - `is_first`: no other host has led the group.
     pub(crate) fn update(
         &mut self,
         now: Timestamp,
@@ -103,7 +107,8 @@ impl FirstLeader {
         self.conflicting_host.take()
     }
 
-    /// Returns since when the VIP has been considered unused, or `None` while the wait is running.
+    /// Returns the time at which probes of the VIP had gone unanswered for long enough to consider
+    /// it unused. Returns `None` if they have not yet.
     pub(crate) const fn unused_at(&self) -> Option<Timestamp> {
         self.unused_at
     }
@@ -124,8 +129,11 @@ impl FirstLeader {
         self.due.filter(|_| self.is_ready_to_probe())
     }
 
-    /// Returns the probe to send if one is due and `may_probe` allows it. A store outage restarts
-    /// the wait, because another group that owns the VIP cannot fail over during the outage.
+    /// Returns the next probe of the VIP, if one is due and `may_probe` allows it.
+    ///
+    /// While the store is down (`lacks_store`), the unanswered probes so far are discarded. The VIP
+    /// may belong to another group that has lost its leader, and that cannot elect a new one until
+    /// the store is back.
     pub(crate) fn poll(
         &mut self,
         now: Timestamp,
@@ -164,8 +172,8 @@ impl FirstLeader {
         self.due = Some(now + times.probe_interval());
         if let Some(occupant) = found {
             self.record_occupant(now, occupant);
-        // A probe may be sent long after it was requested, so the wait starts when the first
-        // unanswered probe has ended.
+        // Measure the VIP's silence from the end of the first unanswered probe. The time of the
+        // request would overstate the silence, because the probe may have been sent much later.
         } else if probed_at
             >= *self.silent_since.get_or_insert(now) + times.silence_after(self.answered)
         {

@@ -28,9 +28,11 @@ use crate::election::status::Occupant;
 use crate::election::target::Blocker;
 use crate::election::time::Timestamp;
 
-/// The key prefix, below the trigger key, under which the store records the group's VIPs, one key
-/// per VIP. A non-empty value means that the group serves the VIP, and an empty one that it does
-/// not. A read of the group returns these keys in its `reports`, like [those of removed
+/// The prefix, below the trigger key, of the keys that record the group's VIPs. Each VIP has one
+/// key, `held/<IP>`. A non-empty value means that the group serves the VIP, and an empty value that
+/// it does not.
+///
+/// These keys appear in the field `GroupRead::reports`, as do [the keys of removed
 /// VIPs](crate::election::machine::removed::REMOVED).
 pub const HELD: &str = "held/";
 
@@ -64,8 +66,8 @@ pub enum NewAddressCheck {
     /// probe, unless the store records it as not served.
     SingleProbe,
     /// Probes must go unanswered for longer than a failover takes, as for [a group's first
-    /// leader](super::first_leader). This applies to every VIP that the store does not record as
-    /// served, even if the leader is configured with it. Used with the option `machine-file`.
+    /// leader](super::first_leader). A VIP is exempt if the store records that the group serves it.
+    /// Being in the leader's configuration is not enough. Used with the option `machine-file`.
     FullWait,
 }
 
@@ -183,9 +185,10 @@ impl NewAddressWait {
         let others = Vec::from_iter(others.map(|(address, _)| address));
         self.new.unserved.retain(|address| others.contains(address));
         self.recorded_for_others = Some(others);
-        // A new group records its VIPs in the store one by one. If there are no records yet,
-        // remember that. Otherwise the first record to appear would make all the other VIPs look
-        // new.
+        // A VIP without a record in the store normally counts as new once any other VIP has a
+        // record. But a new group writes its records one by one, so the first record would make all
+        // its other VIPs look new. Prevent that if the first read shows no records, by setting
+        // `leader_vips` to the empty list.
         if self.records.is_none() && !has_records(read) {
             self.leader_vips.get_or_insert_default();
         }
@@ -198,7 +201,8 @@ impl NewAddressWait {
         self.find_new_addresses();
     }
 
-    /// Records the VIPs in the candidate entry of another host that holds the lock.
+    /// Remembers which VIPs the current leader is configured with, according to its candidate
+    /// entry. Call this only if the leader is another host.
     pub(crate) fn record_served_addresses(&mut self, vips: Arc<[IpAddr]>) {
         let known = &mut self.leader_vips;
         if known.as_ref() != Some(&vips) {
@@ -207,7 +211,8 @@ impl NewAddressWait {
         }
     }
 
-    /// Updates the wait. Must be called before the step makes any decision.
+    /// Updates which new VIPs must stay off, and whether that keeps this host from leading. Call
+    /// this at the start of each step of the state machine.
     pub(crate) fn update(
         &mut self,
         now: Timestamp,
@@ -262,9 +267,10 @@ impl NewAddressWait {
             if !self.taken.contains(&address) {
                 self.taken.push(address);
             }
-            // A reply lengthens the wait. The exception, if a single probe normally suffices, is a
-            // reply from one of the group's own hosts: that usually means that the VIP is being
-            // moved here from another group on that host.
+            // Remember the reply, so that later probes must go unanswered for longer. In
+            // `SingleProbe` mode, skip this if the reply comes from one of the group's own hosts.
+            // Such a reply usually just means that the VIP is being moved to this group from
+            // another one on that host.
             if reply.source == ReplySource::Unknown || !self.is_single_probe() {
                 self.answered.get_or_insert((now, now)).1 = now;
             }
@@ -306,8 +312,9 @@ impl NewAddressWait {
     /// Returns whether a probe reply is harmless because it comes from the group's leader, which
     /// has just added the VIP and has not recorded it in the store yet.
     ///
-    /// If this is the leader's only VIP, the reply's source is not checked. That host could not be
-    /// leading unless it had already found the VIP free.
+    /// If the leader has only this one VIP, any reply is attributed to the leader. A host cannot
+    /// lead without a usable VIP, so the leader must already have checked that no other machine has
+    /// this one.
     fn is_from_leader(&self, reply: &ProbeReply) -> bool {
         let named = self.leader_vips.as_deref().unwrap_or_default();
         named.contains(&reply.occupant.address)
@@ -350,9 +357,13 @@ impl NewAddressWait {
         self.update_contested();
     }
 
-    /// Determines, once per tenure, which VIPs this leader marks as no longer served because its
-    /// config file lacks them. A leader that cannot add its own VIPs marks none, so that the next
-    /// leader need not probe its VIPs as if they were new.
+    /// Finds the VIPs that the store records as served, but that this leader's config file lacks.
+    /// The leader will clear their records. This is done once each time that the host becomes
+    /// leader.
+    ///
+    /// Nothing is cleared until this host has added its own VIPs (`is_held`). If it fails to, the
+    /// next leader may still use the recorded VIPs, and would have to probe them as new ones if
+    /// their records were gone.
     fn choose_unserved(&mut self, is_held: bool) {
         if !is_held {
             self.has_chosen = false;

@@ -24,10 +24,11 @@ use crate::election::machine::store_state::group::Group;
 use crate::election::status::Occupant;
 use crate::election::time::Timestamp;
 
-/// How long a kernel on the same network may take to reply to [`Action::ProbeForHolder`].
+/// How long to wait for a reply to [`Action::ProbeForHolder`] from a kernel on the same network.
 ///
-/// A lease ends at least 60 ms before the standby's wait does. The probe therefore fits into the
-/// end of that wait, when a leader that respects its lease no longer replies.
+/// A standby sends the probe this long before its wait for the lock ends, so probing does not delay
+/// the failover. The old leader's lease ends at least 60 ms before that wait does, so a leader that
+/// respects its lease is already silent by then.
 pub const HOLDER_ANSWER_TIME: Duration = Duration::from_millis(30);
 
 /// How many times the probe is repeated within one lock-delay.
@@ -76,9 +77,10 @@ impl OldHolder {
         }
     }
 
-    /// Records a heartbeat from the leader that the store names. That proves that this store is the
-    /// one that the running group uses, and not a stale copy, so the hosts that it lists can be
-    /// trusted to be the group's.
+    /// Records that a heartbeat has arrived from the host that the store shows as leader.
+    ///
+    /// The store's data is therefore live, and not an old copy. From now on, this process trusts
+    /// the store about which hosts belong to the group.
     pub(crate) const fn hear_leader(&mut self) {
         self.knows_group = true;
     }
@@ -88,8 +90,8 @@ impl OldHolder {
         self.forget_answers();
     }
 
-    /// Makes a reply from any machine block a takeover again, as in a process that has just
-    /// started.
+    /// Stops ignoring machines outside the group when probing the VIP. Afterwards, any machine that
+    /// answers for the VIP keeps this host from leading, as it does right after startup.
     pub(crate) const fn include_unknown_hosts(&mut self) {
         self.knows_group = false;
         self.forget_answers();
@@ -114,8 +116,10 @@ impl OldHolder {
         self.found = found.or(self.found);
     }
 
-    /// Returns the machine whose reply keeps this host from leading. Returns `None` once this host
-    /// has not probed for `longest_wait`, because it must then be waiting for another reason.
+    /// Returns the machine that keeps this host from leading by still answering for the VIP.
+    ///
+    /// Returns `None` if the last probe is older than `longest_wait`. A host that is blocked by a
+    /// reply keeps probing, so this host must be waiting for something else.
     pub(crate) fn blocking_holder(
         &self,
         now: Timestamp,
@@ -146,9 +150,10 @@ impl OldHolder {
         state: &LockState,
         slowest_failover: Duration,
     ) {
-        // Decide whether the store's keys belong to a running group, and are not a stale copy.
-        // Where heartbeats are blocked, the evidence is a lock that stays held for a long time: in
-        // a copy, no daemon would renew the holder's session.
+        // Check whether the store's data is live, as opposed to an old copy such as a restored
+        // backup. Heartbeats normally show that, but may be blocked. A lock that stays held for a
+        // long time shows it too: in a copy, no daemon renews the holder's session, so the session
+        // would have expired.
         let has_lived = self.is_held_longer_than(now, slowest_failover);
         self.is_forced |= matches!(state, LockState::Abandoned { value, .. } if value == FORCED);
         self.knows_group |= has_lived && self.found.is_none() || self.is_forced;
@@ -171,8 +176,10 @@ impl OldHolder {
         }
     }
 
-    /// Returns whether the probes allow a request that is due at `at`, or else when to probe next.
-    /// Probes must have gone unanswered for `needed`.
+    /// Decides whether this host may send a request at `at` that would make it the leader. It may
+    /// if probes of the VIP have gone unanswered for the duration `needed`.
+    ///
+    /// Otherwise the result says when to probe next, or that a probe is still in flight.
     pub(crate) fn clearance(&self, at: Timestamp, needed: Duration) -> Clearance {
         let last_at = at.before(HOLDER_ANSWER_TIME);
         let enough_at = self.silent_since.map(|since| last_at.max(since + needed));
@@ -219,13 +226,17 @@ impl OldHolder {
         self.hosts.clone().into()
     }
 
-    /// Returns whether no probe is in flight, and no recent one has gone unanswered.
+    /// Returns whether a new probe is needed to show that no other machine has the VIP. None is
+    /// needed while a probe is in flight, or if a recent probe got no reply.
     pub(crate) const fn lacks_silence(&self) -> bool {
         self.in_flight_since.is_none() && (!self.is_recent || self.silent_since.is_none())
     }
 
-    /// Returns the next probe. `here` is this host's IP address. With `counts_all`, replies from
-    /// unknown machines block this host too.
+    /// Starts a probe for another machine that has the VIP, and returns the action that sends it.
+    /// `here` is this host's IP address.
+    ///
+    /// Once the group's hosts are known, normally only their replies are reported. With
+    /// `counts_all`, a reply from any machine is.
     pub(crate) fn start_probe(
         &mut self,
         now: Timestamp,

@@ -54,8 +54,9 @@ pub(crate) struct AddressReachability {
     /// Whether the leader's VIP, which has replied before, has missed the last probe although
     /// another machine replied.
     is_missed: bool,
-    /// Whether the leader has reported itself as cut off from the network since its VIP missed a
-    /// probe. The missed probe alone may just mean that the leader has died.
+    /// Whether both of these have happened, in this order: a probe of the leader's VIP got no
+    /// reply, and the leader was seen to report that it is cut off from the network. The unanswered
+    /// probe alone could also mean that the leader has died.
     is_miss_confirmed: bool,
     /// When to send the next report to the leader.
     report_at: Timestamp,
@@ -67,7 +68,9 @@ pub(crate) struct AddressReachability {
     answers_since: Option<Timestamp>,
     /// Whether this host found the VIP unreachable on the previous leader.
     came_unanswered: bool,
-    /// Whether this leader may hand over because no standby reaches the VIP.
+    /// Whether this leader is allowed to hand over if no standby can reach its VIP. This is `false`
+    /// after the VIP has already moved for that reason, so that it does not circle between the
+    /// hosts.
     may_give_up: bool,
 }
 
@@ -148,7 +151,9 @@ impl AddressReachability {
         Some((self.report_at, DeadlineReason::Reachability))
     }
 
-    /// Returns the leader's contact, and this host's last probe result for the VIP of `leader`.
+    /// Returns what this standby needs to tell `leader` whether its VIP is reachable: the leader's
+    /// UDP address and secret, and the last probe result. Returns `None` if that result was for
+    /// another leader.
     fn finding_to_report(
         &self,
         leader: Option<&Holder>,
@@ -185,8 +190,10 @@ impl AddressReachability {
         };
     }
 
-    /// Drops the reports that have expired. Allows another handover once the VIP has been reachable
-    /// for `SETTLED`.
+    /// Drops the standbys' expired reports on whether they can reach the VIP.
+    ///
+    /// A VIP that has moved for being unreachable may not move for that reason again at once. This
+    /// also lifts that ban when the VIP has been reachable for `SETTLED`.
     pub(crate) fn forget_old_answers(&mut self, now: Timestamp) {
         self.reported
             .retain(|_, reported| now < reported.at + ANSWER_LIFETIME);
@@ -194,14 +201,14 @@ impl AddressReachability {
         self.may_give_up |= answers_since.is_some_and(|since| now >= since + SETTLED);
     }
 
-    /// Resets the standbys' reports because this host begins to lead, and remembers whether the VIP
-    /// was unreachable on the previous leader.
+    /// Called when this host becomes leader. Discards the standbys' old reports on whether they can
+    /// reach the VIP, and remembers whether this host could reach the VIP on the previous leader.
     pub(crate) fn begin_tenure(&mut self) {
         self.reported.clear();
         self.answers_since = None;
-        // Remember whether this host, as a standby, could reach the VIP on the previous leader. If
-        // it has not probed since it last led, it is probably resuming after a short break, so keep
-        // the earlier values.
+        // `found` is this host's last probe of the VIP as a standby. If there is none, the host is
+        // probably resuming its own leadership after a short break, so `came_unanswered` and
+        // `may_give_up` keep their values.
         if let Some((_, found)) = self.found.take() {
             self.came_unanswered =
                 core::mem::take(&mut self.is_miss_confirmed) || found != Reachability::Answers;

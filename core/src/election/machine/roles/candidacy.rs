@@ -113,7 +113,9 @@ impl Candidacy {
         true
     }
 
-    /// Reconciles the assumed state of the entry with the latest read of the group.
+    /// Compares this host's candidate entry, as the latest read from the store shows it, with what
+    /// this host believes it has written. If they differ, arranges for the entry to be written
+    /// again or deleted.
     pub(crate) fn compare(&mut self, core: &mut MachineContext, now: Timestamp, own: &SessionId) {
         let is_full = core.group.is_full(core.params.options.witness);
         let entry = core.group.by_session(own);
@@ -141,8 +143,9 @@ impl Candidacy {
         }
     }
 
-    /// Returns an error for the status if the group has no capacity for another candidate. This
-    /// host then deletes its entry, and registers again when another host has left.
+    /// Returns an error if the group already has the maximum number of candidates, and so has no
+    /// room for this host. The operator sees the error in the daemon's status. This host deletes
+    /// its candidate entry in that case, and registers again when another host has left.
     fn check_capacity(&self) -> Result<Answer, Failure> {
         let max = GroupRead::MAX_CANDIDATES;
         match self.left_out {

@@ -102,8 +102,8 @@ impl GroupWatch {
             self.watch = Attempt::Due(sent_at + WATCH_INTERVAL);
             return Some(false);
         }
-        // Rate-limit the watch while there is no candidate entry, because every write to any other
-        // key then ends it.
+        // Rate-limit the watch while the group has no candidate entries. A blocking read of keys
+        // that do not exist returns after every write to any key in the store.
         let at_once = read.index > self.index && !read.candidates.is_empty();
         self.index = read.index.max(1);
         self.watch = Attempt::Due(if at_once {
@@ -115,9 +115,12 @@ impl GroupWatch {
         Some(true)
     }
 
-    /// Restarts the watch if the leader lost the lock while this host could not reach the store.
-    /// After such an outage, the old watch may hang for longer than the lock-delay. This host would
-    /// then miss that the last leader is back as a candidate, and should be allowed to go first.
+    /// Restarts the watch on the group's keys if the leader lost the lock while this host could not
+    /// reach the store.
+    ///
+    /// A watch that was sent before such an outage may hang for longer than the lock-delay. This
+    /// host would then not see that the last leader has registered as a candidate again, and would
+    /// take the lock instead of letting that leader take it back.
     fn restart_if_abandoned(&mut self, core: &MachineContext, now: Timestamp, key: &LockState) {
         let is_abandoned = matches!(key, LockState::Abandoned { .. });
         let is_new = !core::mem::replace(&mut self.is_abandoned, is_abandoned);
@@ -126,13 +129,13 @@ impl GroupWatch {
         }
     }
 
-    /// Restarts the watch if the trigger key has disappeared, to find out whether the list of the
-    /// leader's voters was deleted with it. The transaction that recreates the key checks that
-    /// list, and fails for as long as this host's copy is outdated.
+    /// Restarts the watch on the group's keys when the trigger key has disappeared. The voter list
+    /// may have been deleted with it, and this host cannot recreate the trigger key until it knows:
+    /// that transaction fails if it expects a voter list that is gone.
     ///
-    /// The old watch might miss the deletion. When a whole tree is deleted, Consul's index for a
-    /// prefix in it may fall to that of an earlier deletion, and a watch returns only if the index
-    /// rises.
+    /// The running watch might never report the deletion. A watch returns early only if the index
+    /// rises. But when a whole tree is deleted, Consul's index for a prefix inside it may fall, to
+    /// the index of an earlier deletion.
     fn restart_if_deleted(&mut self, core: &MachineContext, now: Timestamp, key: &LockState) {
         let was_missing = core::mem::replace(&mut self.is_key_missing, *key == LockState::Missing);
         if self.is_key_missing && !was_missing && core.group.voters().is_some() {

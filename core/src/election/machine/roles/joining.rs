@@ -98,8 +98,9 @@ impl Joining {
         }
     }
 
-    /// Returns the next state if the process is stopping. Waits for the response to a request in
-    /// flight, so that a session that it creates can be destroyed.
+    /// Returns the state `Stopped` if the process is shutting down and may exit now. Any request in
+    /// flight must complete first, because it may create a session that then has to be destroyed.
+    /// The liveness check must have been deregistered too.
     pub(crate) fn next_state(&self, core: &MachineContext) -> Option<State> {
         let is_done = matches!(self.attempt, Attempt::Due(_)) && !core.liveness.may_exist();
         let outcome = match self.unanswered || self.leftover.is_some() {
@@ -133,11 +134,13 @@ impl Joining {
             )
         };
         if result.as_ref().err().is_none_or(is_ill) {
-            // Keep the daemon's liveness check passing while the session is being created, which
-            // takes several requests and requires that check. If a health check prevents the
-            // session, the passing liveness check also shows the other hosts that this host is
-            // unhealthy rather than off. This is safe: it extends no lease, and an earlier session
-            // that is bound to the same check still ends with its TTL.
+            // Keep the daemon's liveness check passing, for two reasons. The store creates the
+            // session only while that check passes, and creating it takes several requests. And if
+            // the store refuses the session because the service's health check fails, other hosts
+            // can see from the liveness check that this host is unhealthy, not off.
+            //
+            // This is safe, because it extends no lease. An earlier session that is bound to the
+            // same liveness check still ends with its TTL.
             core.liveness.record_sign_of_life();
         }
         if self.registering {
@@ -228,10 +231,11 @@ impl Joining {
         }
     }
 
-    /// Stops searching for a session.
+    /// Stops looking in the store for a session that the previous process, or a timed-out
+    /// `CreateSession` request, may have left there.
     ///
-    /// The store may still apply a creation that got no response, which makes a session that no
-    /// process renews. So the next session gets another name, and cannot be confused with that one.
+    /// The store may still apply a timed-out request later, and so create a session that no process
+    /// renews. The next session therefore gets a new name, so that the two cannot be confused.
     fn give_up_searching(&mut self, core: &mut MachineContext) {
         if self.unanswered {
             core.sessions.use_name();

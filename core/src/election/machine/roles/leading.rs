@@ -56,8 +56,9 @@ pub(crate) struct Leading {
     /// The request that rewrites the trigger key after another program has overwritten it, or after
     /// a planned move was refused.
     restore: Option<Attempt>,
-    /// The index of the last switchover request that this leader has rejected, and the store
-    /// request that deletes it. The latter is `None` once the store has responded.
+    /// The last switchover request that this leader has rejected, identified by its index, and the
+    /// attempt to delete its key from the store. The attempt becomes `None` once the store has
+    /// responded.
     dropping: Option<(u64, Option<Attempt>)>,
     pub(crate) moves: PlannedMoves,
 }
@@ -86,8 +87,9 @@ impl Leading {
         into: &mut Vec<(Timestamp, DeadlineReason)>,
     ) {
         let challenged_at = self.challengers(core, own).map(|(_, at)| at).min();
-        // A leader whose health check fails in `prefer` mode needs no timer for handing over to a
-        // healthier host. It re-evaluates that with every read of the lock and every heartbeat.
+        // Set no handover timer while this leader's health check fails (`health-mode: prefer`).
+        // Such a leader already looks for a healthier successor after every read of the lock and
+        // every heartbeat.
         let challenged_at =
             challenged_at.filter(|_| !core.departure.wants_permit() && !core.health.is_failing());
         let is_moving = self.moves.is_pending() || self.moves.is_drain_paused();
@@ -181,9 +183,9 @@ impl Leading {
         let is_late = now >= self.tenure.confirmed_at() + lease_params.confirm_interval() * 2;
         core.heartbeats
             .rely_on_voters(now, is_late, &core.params.pacing);
-        // Do not update the list of voters while a repair of the trigger key is pending. The list's
-        // number is stored in the key's flags, and the repair would erase it if the store applied
-        // the repair last.
+        // Do not write a new voter list while `restore`, the rewrite of the trigger key, is
+        // pending. Both requests set the key's flags. If the store applied the rewrite second, it
+        // would erase the new list's number from the flags.
         if self.restore.is_none() && !self.is_confirmation_old(now) {
             let (rng, outbox) = (&mut core.rng, &mut core.outbox);
             core.voter_support
@@ -218,10 +220,11 @@ impl Leading {
         }
     }
 
-    /// Returns whether the trigger key still has the placeholder value that makes vip-manager
-    /// remove the VIP before a handover, although no handover is pending. The cause is a delayed
-    /// write, or a process that ended in the middle of a handover. No vip-manager adds the VIP
-    /// until the key is rewritten.
+    /// Returns whether the trigger key is wrongly still marked `(leaving)`.
+    ///
+    /// A leader sets that mark before a handover, to make vip-manager remove the VIP. The mark can
+    /// be left over if its write was delayed, or if a process ended in the middle of a handover. No
+    /// vip-manager adds the VIP until the key is rewritten.
     fn is_left_vacated(&self, core: &MachineContext, state: &LockState) -> bool {
         state.is_leaving() && !self.moves.is_pending() && core.keeps(Rule::VacatedKeyIsRestored)
     }
@@ -263,8 +266,8 @@ impl Leading {
                 .as_ref()
                 .is_some_and(|attempt| attempt.answered_by(op).is_some())
         {
-            // Retry the deletion if it got no response. No leader will follow this switchover
-            // request, but it blocks new ones for as long as it exists.
+            // Retry the deletion if it got no response. The rejected switchover request will never
+            // be carried out, but an operator cannot submit a new one while its key exists.
             let is_lost = result.is_err_and(|failure| failure.kind == FailureKind::Unavailable);
             *attempt = is_lost.then_some(Attempt::Due(now + RETRY_PAUSE));
             return None;
@@ -357,8 +360,9 @@ impl Leading {
             return Some(Next::Seen(read.index));
         }
         let step_down = step_down_reason(state);
-        // Record that the lock is lost. Otherwise a later restore of the store to this tenure would
-        // go undetected.
+        // Add the loss of the lock to the key's history. If the store is later restored to a
+        // snapshot in which this host still held the lock, the history reveals that this state is
+        // old.
         core.record_confirmation(now, sent.issued_at, Some(own), &read);
         Some(Next::StandBy(
             Standby::seeing(core, now, read.state),
@@ -390,18 +394,19 @@ impl Leading {
         now >= self.tenure.confirmed_at() + self.tenure.lease().params().relaxed_interval() * 2
     }
 
-    /// Returns when to consider a peer's reply overdue, given that all peers that extend the lease
-    /// have answered the heartbeat sent at `at`.
+    /// Returns the deadline for the voters' next replies. `at` is the send time of the last
+    /// heartbeat that they have all answered. If they have not all answered a newer one by the
+    /// deadline, the leader stops relying on them to extend its lease.
     fn missed_at(&self, core: &MachineContext, at: Timestamp) -> Timestamp {
         let interval = self.tenure.lease().params().confirm_interval();
         at.max(self.tenure.confirmed_at()) + interval.max(core.params.voter_timeout())
     }
 
     /// Records a consistent read which shows that our session holds the lock, and schedules the
-    /// next one.
+    /// next read. The read extends the lease only if `gives_lease` is set.
     ///
-    /// The read extends the lease only if `gives_lease` is set. Either way, it restarts the limited
-    /// time for which peers may extend the lease without the store.
+    /// Peers may extend the lease only for a limited time after the last successful read. This read
+    /// restarts that time, whatever the value of `gives_lease`.
     fn extend_lease(
         &mut self,
         core: &MachineContext,

@@ -17,8 +17,9 @@ use crate::election::machine::{CALL_TIMEOUT, DeadlineReason, MachineContext};
 use crate::election::rules::Rule;
 use crate::election::time::Timestamp;
 
-/// The pause after each write or deletion of a member entry. The watch shows meanwhile whether the
-/// store has applied the change, so the response is ignored.
+/// The minimum time between two writes or deletions of member entries. The responses to these
+/// requests are ignored. Instead, this pause gives the watch on the group's keys time to show the
+/// result, and the request is repeated if it is still needed.
 const INTERVAL: Duration = Duration::from_secs(3);
 
 /// For how long a leader keeps the member entry of a host that does not reply to heartbeats.
@@ -78,8 +79,11 @@ impl MemberEntry {
     }
 }
 
-/// Deletes this host's member entry at shutdown. A process with many groups leaves that to the
-/// leaders, so that it stops in time.
+/// At shutdown, deletes this host's member entry, the key that registers it as running but not a
+/// candidate.
+///
+/// A process with many groups skips this, because so many deletions would delay its shutdown. Each
+/// group's leader deletes the entry later.
 pub(crate) fn leave_members(core: &mut MachineContext, now: Timestamp) {
     let own = core.group.member(&core.params.value);
     let own = own.filter(|entry| Some(entry.contact) == core.identity.contact());
@@ -89,9 +93,11 @@ pub(crate) fn leave_members(core: &mut MachineContext, now: Timestamp) {
     }
 }
 
-/// Returns the write or deletion, if any, that this host's member entry needs. That key makes a
-/// host known to the leader while the host is not a candidate, so a host that is about to become a
-/// candidate does not write it.
+/// Returns the change to make to this host's member entry in the store, if any.
+///
+/// The member entry tells the leader about a host that is not a candidate. It is deleted once the
+/// host is a candidate. A host that is about to become a candidate does not write one in the first
+/// place.
 fn wanted(core: &MachineContext, session: Option<&Session>) -> Option<Change> {
     let is_read = core.minds_voters() && core.group.members_since().is_some();
     if !is_read || core.departure.has_withdrawn() || core.departure.wants_permit() {

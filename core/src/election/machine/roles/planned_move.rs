@@ -17,14 +17,16 @@ use crate::election::session::SessionId;
 use crate::election::status::StepDownReason;
 use crate::election::time::Timestamp;
 
-/// The delay before the trigger key is vacated again after a failed write.
+/// The delay before retrying a failed write that takes this host's name out of the trigger key, to
+/// make vip-manager remove the VIP.
 const WRITE_RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// The delay before a refused drain is tried again, if the host is still drained. The delay does
 /// not grow, so a `drain` command that starts in the meantime sees an attempt before it times out.
 const DRAIN_RETRY_DELAY: Duration = Duration::from_secs(10);
 
-/// To whom a leader wants to give the lock, and whether that was requested.
+/// A leader's plan for giving up the lock: which host should get it, and whether an operator asked
+/// for the move.
 #[derive(Debug, Default)]
 pub(crate) struct HandoverPlan {
     /// The trigger value of the next leader, if it must be a certain host.
@@ -46,8 +48,9 @@ impl HandoverPlan {
     }
 }
 
-/// The switchovers, drains and preemptions of one tenure, which wait for vip-manager to remove the
-/// VIP.
+/// A leader's state for planned handovers (switchovers, drains and preemptions) alongside
+/// vip-manager. Each such handover first waits until vip-manager has removed the VIP from this
+/// host.
 #[derive(Debug, Default)]
 pub(crate) struct PlannedMoves {
     pending: Option<PendingMove>,
@@ -88,8 +91,8 @@ impl PlannedMoves {
         });
     }
 
-    /// Takes the pending move once the wait for vip-manager has succeeded, so that the leader may
-    /// resign.
+    /// Removes and returns the pending handover if vip-manager no longer has the VIP on this host.
+    /// The leader may then resign.
     pub(crate) fn take_cleared(&mut self) -> Option<(StepDownReason, HandoverPlan)> {
         let cleared = self.pending.take_if(|pending| pending.plan.has_vacated)?;
         Some((cleared.step_down_reason, cleared.plan))
@@ -101,7 +104,8 @@ impl PlannedMoves {
         self.drain_retry_at.is_some()
     }
 
-    /// Ends the pause of a refused drain when it is over, or when the drain has been withdrawn.
+    /// Allows the next attempt to hand over for a drain, if the retry delay after a cancelled
+    /// attempt is over. Also clears that delay if the host is no longer drained.
     pub(crate) fn update_drain_pause(&mut self, core: &MachineContext, now: Timestamp) {
         self.drain_retry_at
             .take_if(|retry_at| *retry_at <= now || !core.is_drained());
@@ -127,8 +131,11 @@ impl PlannedMoves {
         }
     }
 
-    /// Handles the store's response to any request. A failed write is retried: giving up the
-    /// session instead would move the VIP without knowing that vip-manager works.
+    /// Handles a response from the store, and ignores it unless it belongs to the pending handover.
+    ///
+    /// If the write that tells vip-manager to remove the VIP has failed, it is retried. Giving up
+    /// the session instead would let another host add the VIP, without proof that vip-manager has
+    /// removed it here.
     pub(crate) fn completed(
         &mut self,
         core: &mut MachineContext,

@@ -47,9 +47,9 @@ impl Preflight {
                 LockState::NotALock { found, .. } => State::Stopped(Outcome::NotALock(found)),
                 LockState::Held { .. } => State::Joining(Joining::new(core, now)),
                 LockState::Missing | LockState::Released { .. } | LockState::Abandoned { .. } => {
-                    // The lock is free. Even before it has a session, this host answers a leader's
-                    // heartbeats with promises not to take the lock. Its next read may be a long
-                    // time away, so use this one to decide whether it may keep promising.
+                    // Tell `vouching` that no session holds the lock. This host answers a leader's
+                    // heartbeats even before it has a session, and needs the lock's state to decide
+                    // whether to continue. The next read of the lock may be a long time away.
                     core.vouching.see(&read.state);
                     State::Joining(Joining::new(core, now))
                 }

@@ -46,16 +46,19 @@ pub(crate) const DEREGISTER_TIMEOUT: Duration = Duration::from_millis(300);
 /// candidacy.
 const MANY_TIMEOUT: Duration = Pacing::SEVERAL.handover_timeout;
 
-/// How long a resigning leader keeps the lock if the kernel is slow to remove the VIP, whose
-/// traffic is already blocked. After this time, the leader destroys its session.
+/// How long a resigning leader waits for the kernel to remove a VIP that is already muted. After
+/// this time, the leader destroys its session anyway.
 ///
-/// This is long enough for a standby to complete a fast takeover, which the end of the session
-/// would delay. It is shorter than the time limit for a shutdown.
+/// The wait is long enough for a standby to take the lock directly from that session (the fast
+/// takeover). Destroying the session earlier would make the standby start waiting again. The wait
+/// is shorter than the time limit for a shutdown.
 const REMOVAL_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// How many times a group's first leader, having found the VIP in use elsewhere, tries to reset the
-/// lock to `(vacant)`, meaning "never had a leader". An attempt fails if an earlier write of this
-/// leader changes the lock's index in between.
+/// The maximum number of attempts to reset the lock to `(vacant)`, meaning "never had a leader". A
+/// group's first leader does that if it finds the VIP in use on another machine.
+///
+/// The reset is a compare-and-swap. It may need a retry, because a delayed write of the same leader
+/// can change the lock's index.
 const RETRACTIONS: u8 = 3;
 
 #[derive(Debug)]
@@ -82,8 +85,8 @@ pub(crate) struct Resigning {
     has_released: bool,
     /// Whether the session is being destroyed although the muted VIP may still be on the interface.
     is_address_stuck: bool,
-    /// How many attempts are left to reset the lock to `(vacant)`, meaning "never had a leader",
-    /// instead of releasing it. Zero for an ordinary step-down.
+    /// The number of remaining attempts to reset the lock to `(vacant)`, meaning "never had a
+    /// leader". Zero in an ordinary step-down, which releases the lock instead.
     retractions: u8,
 }
 
@@ -132,8 +135,10 @@ impl Resigning {
     }
 
     /// Starts the step-down of a group's first leader that has found the VIP in use on another
-    /// machine. The lock is reset as if it had never had a leader. After an ordinary release, the
-    /// next host would not wait for the VIP to be unused.
+    /// machine.
+    ///
+    /// Instead of releasing the lock, this host resets it to "never had a leader". That makes the
+    /// next host probe until the VIP is unused, whereas a release would let it skip that wait.
     pub(crate) fn retracting(session: &Session, now: Timestamp) -> Self {
         Self {
             retractions: RETRACTIONS,
@@ -191,12 +196,13 @@ impl Resigning {
         [next, beat].into_iter().flatten().min()
     }
 
-    /// Returns whether this host should still send heartbeats at `at`, although it is resigning.
+    /// Returns whether this host should still send heartbeats at `at`, although it is resigning. It
+    /// does in two cases:
     ///
-    /// A process with many groups gives up its locks one after the other. A standby that considered
-    /// it dead meanwhile would end the session that all these groups share. The heartbeats stop
-    /// after a while, because this host may be cut off. The wait for vip-manager has its own time
-    /// limit.
+    /// - The process has many groups, which share a session and give up their locks one by one.
+    ///   Without heartbeats, a standby would end that session for all groups. These heartbeats stop
+    ///   after a time limit, because this host may be cut off.
+    /// - This host is waiting for vip-manager to remove the VIP. That wait has its own time limit.
     fn sends_heartbeats(&self, core: &MachineContext, at: Timestamp) -> bool {
         let until = self.heartbeats_until.filter(|_| self.holds_the_lock());
         core.params.pacing.shares_heartbeats && until.is_some_and(|until| at < until)
@@ -282,8 +288,9 @@ impl Resigning {
         if self.sends_heartbeats(core, now) {
             core.beat(now, &self.session);
         } else {
-            // A process that was frozen may have missed its last heartbeat. Clear the deadline,
-            // because that heartbeat is no longer due.
+            // The period for sending heartbeats is over. If the process was frozen, a heartbeat may
+            // still be scheduled within that period. Clear the period, so that no timer keeps
+            // firing for a heartbeat that will never be sent.
             self.heartbeats_until = None;
         }
         if let Step::Acknowledgement(notice) = &mut self.step

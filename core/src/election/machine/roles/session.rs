@@ -108,8 +108,8 @@ impl Session {
                 self.confirmed_at = self.confirmed_at.max(Some(sent.issued_at));
                 let interval = renewal_interval(core, leads);
                 match core.params.pacing.aligns_renewals {
-                    // Align the renewal with those of the other groups, whenever they got their
-                    // sessions, so that all share one request.
+                    // Renew at the same instants as the process's other groups, even if they
+                    // started at different times, so that one request serves them all.
                     true => core.shared_instant(sent.issued_at + interval, interval),
                     false => sent.issued_at + interval,
                 }
@@ -168,8 +168,11 @@ impl Session {
     }
 }
 
-/// Returns the interval between two renewals. A leader renews less often if its lock confirmations
-/// are frequent enough to keep the liveness check passing.
+/// Returns the interval between two renewals of the session.
+///
+/// The daemon refreshes its liveness check only after a response to a renewal or to a lock
+/// confirmation. A standby must therefore renew often. A leader whose confirmations are frequent
+/// enough only needs to renew three times per TTL.
 fn renewal_interval(core: &MachineContext, leads: bool) -> Duration {
     let lease_params = &core.params.lease_params;
     match leads && lease_params.confirm_interval() <= core.renewal_interval() {

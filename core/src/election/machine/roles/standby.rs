@@ -43,18 +43,20 @@ pub(crate) struct Standby {
     earlier: Vec<Pending>,
     /// When the last consistent read was sent.
     requested_at: Option<Timestamp>,
-    /// The last store request that was sent right after a probe had found no other host with the
-    /// VIP. If its response shows the lock as ours, this host may lead without probing again.
+    /// The ID of the last store request that was sent right after a probe had found no other host
+    /// with the VIP. If the response to this request shows that our session holds the lock, this
+    /// host may lead without another probe.
     cleared: Option<OpId>,
     held: Option<HeldLock>,
     lapse: Option<Lapse>,
     not_before: Timestamp,
     backoff: Backoff,
-    /// The state of a lock that its leader has lost without releasing it, and when a consistent
-    /// read first showed that state. The wait for the lock-delay starts then.
+    /// The abandoned lock that this standby is waiting for, and the start of the wait. A lock is
+    /// abandoned if its leader has lost it without releasing it. The wait lasts for the lock-delay,
+    /// and starts when a consistent read first shows that state.
     ///
-    /// The index alone would not identify the state: after a restore from a snapshot, etcd may use
-    /// the same index again when another leader loses the lock.
+    /// The whole state is stored, because the key's index does not identify it. After a restore
+    /// from a snapshot, etcd may reuse that index when another leader loses the lock.
     abandoned: Option<(Arc<LockState>, Timestamp)>,
     /// The index of a released lock, and when it was first seen.
     released: Option<(u64, Timestamp)>,
@@ -83,23 +85,25 @@ pub(crate) struct Standby {
     late: u32,
 }
 
-/// What a standby knows about the lock. A known state comes from a consistent read, or from a
-/// watch. A watch's result is checked by a consistent read or by the acquire before this host acts
-/// on it.
+/// What a standby knows about the lock's state.
+///
+/// The knowledge may come from a watch, and then be stale. So before this host acts on it, it is
+/// verified by a consistent read, or by the index check of the acquire.
 #[derive(Debug, Default)]
 enum View {
     #[default]
     Unknown,
     Known(LockState),
-    /// Our session holds the lock, but this host leads only after the given request has succeeded.
+    /// Our session holds the lock, but this host needs one more successful store request before it
+    /// may lead. The `Claim` says which request.
     Ours(Claim),
 }
 
 /// The request that is still needed to get a lease on a lock that our session already holds.
 #[derive(Debug)]
 enum Claim {
-    /// Another consistent read. Before it, this host must probe that no other host still answers
-    /// for the VIP, which it had not done before the last read.
+    /// Another consistent read is needed, because the last one was sent without first probing the
+    /// VIP. This host probes that no other host answers for the VIP, and then reads the lock again.
     Confirmation,
     /// A compare-and-swap write to the lock at this index. A read is not enough, because a
     /// standby's request to take over the lock may already be in flight. The write makes that
@@ -116,8 +120,9 @@ impl Standby {
         }
     }
 
-    /// Returns a standby that reads the lock again, but keeps this standby's start of the wait for
-    /// an abandoned lock.
+    /// Returns a fresh standby, which begins by reading the lock again. If `self` is already
+    /// waiting out the lock-delay of an abandoned lock, the new standby continues that wait instead
+    /// of restarting it.
     pub(crate) fn waiting_on(&self, now: Timestamp) -> Self {
         Self {
             abandoned: self.abandoned.clone(),
@@ -143,17 +148,19 @@ impl Standby {
         }
     }
 
-    /// Returns a standby that starts from a consistent read which shows that our session does not
-    /// hold the lock.
+    /// Creates a standby that already knows the lock's `state`. The state must come from a
+    /// consistent read, and show that our session does not hold the lock.
     pub(crate) fn seeing(core: &mut MachineContext, now: Timestamp, state: LockState) -> Self {
         let mut standby = Self::in_doubt(now);
         standby.record_confirmed_state(core, now, state);
         standby
     }
 
-    /// Returns a standby that starts from a consistent read that the process made before the
-    /// machine started. If the key has changed since, a watch shows that, and an acquire fails its
-    /// index check.
+    /// Creates a standby that already knows the lock's state, from a consistent read that the
+    /// daemon made during startup.
+    ///
+    /// The key may have changed since that read. That is safe: a watch will show the change, and an
+    /// acquire with the old index fails.
     pub(crate) fn after(
         core: &mut MachineContext,
         ConfirmedLock { read, answered }: ConfirmedLock,
@@ -167,11 +174,11 @@ impl Standby {
         self.adopted
     }
 
-    /// Notes that our session cannot hold the lock if another session is seen holding it. A
-    /// shutdown then sends no release without reading the lock first.
+    /// Clears `may_hold` if another session is known to hold the lock.
     ///
-    /// A blind release would be unsafe: a restore from a snapshot may give the lock back to our
-    /// session, and the release would let a host add the VIP while the other leader still has it.
+    /// This keeps a shutdown from releasing the lock without reading it first, which would be
+    /// unsafe. A restore from a snapshot may have given the lock back to our session. Releasing it
+    /// would then let a host add the VIP while the other leader still has it.
     pub(crate) fn record_successor(&mut self, own: &SessionId) {
         self.may_hold &= self.holder().is_none_or(|holder| holder.session == *own);
     }
@@ -290,10 +297,10 @@ impl Standby {
             .take()
             .is_some_and(|at| Some(at) == state.index())
         {
-            // The lock was held a moment ago, and is now free with the same index. That happens on
-            // etcd when another program has held it: its exit leaves no trace, and the lock again
-            // shows how the leader before it ended. That program may still have the VIP, so wait
-            // for the lock-delay from now on, even if the lock looks released.
+            // The lock has gone from held to free, but its index is unchanged. On etcd, this means
+            // that another program held the lock and has exited. That leaves no trace: the lock
+            // looks exactly as it did before the program took it. The program may still have the
+            // VIP, so wait for a full lock-delay from now, even if the lock looks released.
             core.flaps.delay_campaign(now + core.longest_wait());
             if let Some((_, since)) = &mut self.abandoned {
                 *since = now;
@@ -337,29 +344,31 @@ impl Standby {
             return Some(Next::Lead(Leading::new(Tenure::new(lease, None))));
         }
         if self.in_flight.is_some() {
-            // Wait for the response to the request in flight, which is more reliable than a watch.
-            // If that response is a read with a lower index than the watch's, the key is read
-            // again.
+            // Ignore the watch's result, because the response to the request in flight is more
+            // reliable. No change is lost: `hint` has the index that the watch saw, and a read that
+            // returns an older index is repeated.
             return None;
         }
         let free = matches!(state, LockState::Released { .. });
         match state {
-            // A consistent read has already shown the missing key. The write that creates the key
-            // will fail if the key exists by then.
+            // The key is already known to be missing, so do not read it again. If it has reappeared
+            // meanwhile, our write that creates it simply fails.
             LockState::Missing if matches!(self.view, View::Known(LockState::Missing)) => {}
             // These states need a consistent read. If the lock seems to be ours, a leader has
             // handed it over, or the store has applied an acquire that got no response.
             LockState::Missing => self.view = View::Unknown,
             LockState::Held { .. } if ours => self.view = View::Unknown,
-            // The watch suggests that the store was restored from a snapshot, or that the wait
-            // after an earlier restore can end. A watch may be stale, so check either with a
-            // consistent read.
+            // The watch shows one of two things. An old state suggests that the store was just
+            // restored from a snapshot. A new state after a restore may allow this host to stop
+            // waiting for the previous leader. A watch can be stale, so verify the state with a
+            // consistent read first.
             _ if core.history.is_old(read) || core.history.is_over(state) => {
                 self.view = View::Unknown
             }
             LockState::Abandoned { .. } if !self.waits_out(state) => self.view = View::Unknown,
-            // These states need no consistent read now. An acquire checks the lock's index, and the
-            // other states are only displayed.
+            // Accept the watch's result without a consistent read. If it is stale and this host
+            // tries to acquire the lock, the acquire fails its index check. Otherwise the state is
+            // only displayed.
             LockState::Abandoned { .. }
             | LockState::Held { .. }
             | LockState::Released { .. }
@@ -409,8 +418,9 @@ impl Standby {
         }
     }
 
-    /// Discards the running wait for an abandoned or held lock, because the lock has changed since.
-    /// If a restore of the store brings the old state back, the wait must start over.
+    /// Forgets how long this standby has already waited to take the lock, because the lock has
+    /// changed. If a restore from a snapshot later brings the old state of the lock back, the
+    /// standby must wait for the full lock-delay again.
     fn discard_wait(&mut self, core: &MachineContext) {
         let lease_params = &core.params.lease_params;
         if lease_params.keeps(Rule::EachAbandonmentWaitedOut)

@@ -71,8 +71,9 @@ impl Vacating {
         }
     }
 
-    /// Renews the session and the liveness check during the wait. Only a resigning host needs this,
-    /// because its regular renewals have stopped.
+    /// Renews the session and the liveness check while this host waits for vip-manager to remove
+    /// the VIP. Only a host that has already begun to give up its lock needs this, because its
+    /// regular renewals have stopped.
     pub(crate) fn keep_session_alive(
         &mut self,
         core: &mut MachineContext,

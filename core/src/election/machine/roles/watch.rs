@@ -43,8 +43,9 @@ pub(crate) enum Hint {
     MayHaveChanged(LockRead),
     /// The index has fallen. A snapshot was restored, or a lagging server has answered.
     Restored(LockRead),
-    /// The index is the same, but the key may still be different. If two snapshots are restored one
-    /// after the other, the newer one may bring the index back.
+    /// The index is unchanged, but the key's state may still differ. For example, the store is
+    /// restored to an old snapshot and then to a newer one, which happens to have the index that
+    /// this host last saw.
     Same(LockRead),
 }
 
@@ -109,8 +110,9 @@ impl Watches {
             return Some(None);
         };
         watch.backoff.reset();
-        // The index need not have risen: the watch may have timed out, or the other watch may have
-        // seen the change first.
+        // A response does not imply a higher index. The blocking read may just have timed out. Or
+        // the change may already be known, because two watches run in parallel and the other one
+        // reported it first.
         let risen = read.index > watch.index;
         let fallen = read.index < watch.index;
         watch.index = read.index.max(1);

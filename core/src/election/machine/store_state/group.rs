@@ -39,7 +39,8 @@ const RESTLESS: usize = 3;
 /// handover or a reload, and is not considered flapping.
 const SESSION_CHANGE: Duration = Duration::from_secs(1);
 
-/// What the last read below the trigger key has shown.
+/// This host's cached copy of the group's keys in the store, such as the candidate entries and the
+/// voter list. These keys all have the trigger key as their prefix.
 #[derive(Debug, Default)]
 pub(crate) struct Group {
     candidates: Vec<Candidate>,
@@ -79,7 +80,8 @@ impl Group {
         let (candidates, voters, members) = (read.candidates, read.voters, read.members);
         self.check_skew.record_candidates(now, &candidates);
         self.arrivals.retain(|(_, at)| now < *at + SETTLING);
-        // Treat a host whose `prefer` check passes again as a newly arrived candidate.
+        // With `health-mode: prefer`, a host stays a candidate while its health check fails. When
+        // the check passes again, treat the host as a candidate that has just arrived.
         for entry in candidates
             .iter()
             .filter(|entry| !is_demoted(entry.priority))
@@ -148,13 +150,17 @@ impl Group {
         self.candidates.iter().chain(&self.witnesses)
     }
 
-    /// Returns whether there is an undrained candidate whose trigger value is not in `values`.
+    /// Returns whether the group has a candidate that is not drained, apart from the two hosts
+    /// named in `values`.
     pub(crate) fn has_candidate_except(&self, values: [&str; 2]) -> bool {
         self.fit().any(|one| !values.contains(&one.value.as_str()))
     }
 
-    /// Returns whether a new candidate was already one a moment ago, with another session. If that
-    /// were counted as flapping, a few switchovers would make every host look like a flapping one.
+    /// Returns whether `new` is a host that has merely replaced its session: it was a candidate
+    /// with another session until a moment ago.
+    ///
+    /// This does not count as flapping. A host gets a new session after each handover, so a few
+    /// switchovers would otherwise make every host look unstable.
     fn has_only_changed_session(&self, now: Timestamp, new: &Candidate) -> bool {
         let gone = self.gone.iter();
         let just_gone = gone.filter(|(_, left)| now < *left + SESSION_CHANGE);
@@ -275,7 +281,8 @@ impl Group {
         &self.tombstones
     }
 
-    /// Returns whether the candidate with this trigger value has other virtual IPs.
+    /// Returns whether the candidate named `value` is configured with a different set of VIPs than
+    /// this host.
     pub(crate) fn knows_other_addresses_of(&self, value: &str, params: &Params) -> bool {
         let mut all = self.candidates.iter();
         all.any(|one| one.value == value && params.has_other_addresses(one))

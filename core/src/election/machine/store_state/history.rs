@@ -38,8 +38,9 @@ struct Version {
 }
 
 impl Version {
-    /// The version of a deleted key. It is the highest possible one, so any earlier state that
-    /// reappears is recognised as old.
+    /// The version that stands for a deleted key. Both indexes are the maximum, so it is newer than
+    /// every real version. If a state from before the deletion reappears, it therefore counts as
+    /// old.
     const GONE: Self = Self {
         created: u64::MAX,
         changed: u64::MAX,
@@ -83,8 +84,8 @@ pub(crate) struct History {
     sessions: VecDeque<SessionId>,
     /// The last state in which the key was recognised as a lock. `None` if it never was.
     lock: Option<SeenLock>,
-    /// The last session that was seen holding the key after another program had overwritten it,
-    /// which erases the flag that marks the key as a lock.
+    /// The session that was last seen holding the trigger key while the key lacked its lock flag.
+    /// The flag is lost when another program overwrites the key.
     overwritten: Option<SessionId>,
     /// The index at which another host was last seen to hold the lock.
     led_elsewhere_at: u64,
@@ -104,7 +105,8 @@ pub(crate) struct WaitBasis {
     pub(crate) lease_params: LeaseParams,
     /// The longest known lock-delay, with its margin.
     pub(crate) longest_wait: Duration,
-    /// Whether a holder was seen whose lock-delay is still unknown.
+    /// Whether this host has seen a session hold the lock, but has not learned that session's
+    /// lock-delay yet.
     pub(crate) lacks_lock_delay: bool,
     /// The index of the voter list in the last read of the group.
     pub(crate) list_index: Option<u64>,
@@ -122,23 +124,27 @@ pub(crate) enum Sighting {
     Restored,
 }
 
-/// How many incarnations of the key, lock states, voter lists and sessions are remembered.
-/// Restoring a snapshot that is older than these can make the failover slower.
+/// The capacity of each list in `History`: key incarnations, lock states, voter lists and sessions.
+/// If the store is restored to a snapshot from before the oldest remembered entry, the failover can
+/// be slower.
 const REMEMBERED: usize = 16;
 
 /// A detected restore: the store shows an older state of the key again.
 #[derive(Debug)]
 struct Restored {
-    /// The index that separates states of the key from before and after the restore: only a higher
-    /// index can have been written since. On Consul, it is the highest index seen of the key. On
-    /// etcd, which reuses indexes, it is the index of the read that revealed the restore.
+    /// A state of the key with an index above this one must have been written after the restore.
+    ///
+    /// On Consul, indexes keep rising across a restore, so this is the key's highest index that
+    /// this host has seen. etcd reuses indexes, so there it is the index of the read that revealed
+    /// the restore.
     index: u64,
     /// Until when a leader that was elected after the snapshot may still have a lease.
     until: Timestamp,
     /// When this host detected the restore.
     since: Timestamp,
-    /// Whether other hosts may still be extending the lease of the leader that the restore has
-    /// erased. This host was not one of those voters, and so must wait much longer.
+    /// Whether this host must wait much longer than a lock-delay. That is so if a leader elected
+    /// after the snapshot had voters, and this host was not among them. Those peers may still be
+    /// extending that leader's lease without this host's knowledge.
     is_unlisted: bool,
 }
 
@@ -176,8 +182,9 @@ impl History {
         };
         self.newest = Some((Version::GONE, known));
         self.switchover_target.take_if(|_| self.has_trace);
-        // A store that reuses indexes (etcd) reports no creation index. Only an index above that of
-        // the deletion then distinguishes a recreated key from a restored one.
+        // If the key reappears, it was either created anew or restored from a snapshot. On etcd, no
+        // creation index tells these cases apart. So remember the index at which the key was
+        // missing: only a key with a higher index is new.
         if last.created == REUSES_INDEXES {
             let changed = index;
             self.remember_version(Version { changed, ..last });
@@ -255,9 +262,10 @@ impl History {
             }
             LockState::Abandoned { list, value, .. } => {
                 self.guarded_by = *list;
-                // The value `(vacant)` means that the key was deleted or overwritten, and then
-                // repaired. The repair attaches whichever list of voters exists, so we no longer
-                // know which list the last leader used.
+                // The value `(vacant)` means that a host has repaired the key after it was deleted
+                // or overwritten. The repair links the lock to whichever voter list is in the
+                // store. That need not be the list that the last leader used, so treat the leader's
+                // list as unknown.
                 self.held_under.take_if(|_| value == VACANT);
                 self.lock = Some(SeenLock { holder: None });
             }
@@ -293,9 +301,10 @@ impl History {
 
     /// Returns the session that holds the lock, if any.
     ///
-    /// Treats an overwritten key as a lock if a candidate's session holds it. A host that started
-    /// after the overwrite has never seen the lock flag, and would not recognise the lock
-    /// otherwise.
+    /// A flag on the key normally identifies it as a lock, but a plain write by another program
+    /// erases that flag. A host that starts after such a write has never seen the flag. It still
+    /// accepts the key as a lock if the session that holds it belongs to one of the group's
+    /// candidates.
     pub(crate) fn recognise_lock(&mut self, group: &Group) -> Option<SessionId> {
         let holder = self.overwritten.as_ref();
         if self.lock.is_none()
@@ -307,8 +316,11 @@ impl History {
         self.lock.as_ref()?.holder.clone()
     }
 
-    /// Records two facts from a read of the group: the switchover target if the key has never had a
-    /// leader, and the voter list if it names this host.
+    /// Updates the history after a read of the group's keys.
+    ///
+    /// If the group has never had a leader, remembers which host a switchover request names as the
+    /// first one. Also remembers `list_with_us`, the number of the current voter list if this host
+    /// is on it.
     pub(crate) fn record_group(&mut self, group: &Group, list_with_us: Option<ListNumber>) {
         if !self.has_trace
             && let Some(request) = group.request()
@@ -329,9 +341,9 @@ impl History {
         self.restored_list == Some(list)
     }
 
-    /// Returns whether this host has seen the last leader hold the lock while the lock referred to
-    /// this list of voters. If not, the list may come from a restored snapshot, and the leader may
-    /// have had other voters.
+    /// Returns whether `list` is the voter list that was in effect when this host last saw a leader
+    /// hold the lock. If not, `list` may come from a restored snapshot, and the leader may have had
+    /// other voters.
     pub(crate) fn was_held_under(&self, list: Option<ListNumber>) -> bool {
         list.is_some() && self.held_under == list
     }
@@ -340,9 +352,9 @@ impl History {
     /// have already done so. This host must then not end the leader's session, which would only
     /// delay them.
     ///
-    /// The leader permits that takeover in its list of voters. The takeover deletes the list, and
-    /// this host may see the deletion before it sees the new holder. So a list is assumed to permit
-    /// the takeover unless it is known not to.
+    /// A flag in the leader's voter list says whether the fast takeover is permitted. If the list
+    /// is gone, this function assumes that it was. A takeover deletes the list, and this host may
+    /// see that deletion before it sees the lock's new holder.
     pub(crate) fn is_for_voters_to_take(&self, leader: &SessionId, group: &Group) -> bool {
         let (lock, held_under) = (&self.lock, self.held_under);
         let list = group.voters().map(|read| &read.voters);
@@ -353,9 +365,11 @@ impl History {
                 .is_some_and(|lock| lock.holder.as_ref() != Some(leader))
     }
 
-    /// Returns whether the last leader was seen holding the lock under a voter list that does not
-    /// name this host, and no list has been written since. `list_index` is the index of the current
-    /// list.
+    /// Returns whether this host was not among the last leader's voters, according to the voter
+    /// list that was in effect when the leader was last seen.
+    ///
+    /// Returns `false` if a newer list has been written since. `list_index` is the index at which
+    /// the store's current list was written.
     pub(crate) fn was_led_without_us(&self, list_index: Option<u64>) -> bool {
         let is_replaced = list_index > Some(self.held_at);
         !is_replaced && self.held_under.is_some_and(|list| !self.was_voter_on(list))
@@ -369,25 +383,28 @@ impl History {
         self.led_elsewhere_at > 0
     }
 
-    /// Returns whether the key has had a leader, or an operator has declared with a forced failover
-    /// that it may have had one.
+    /// Returns whether the group may have had a leader before. That is so if the trigger key has
+    /// shown a leader, or if an operator has forced a failover.
     pub(crate) const fn has_trace_of_leader(&self) -> bool {
         self.has_trace
     }
 
-    /// Returns whether a switchover has named the first leader, and no other host has led.
+    /// Returns whether an operator has chosen this group's first leader with a switchover request,
+    /// and no host but the chosen one has led so far.
     pub(crate) const fn has_only_target_led(&self) -> bool {
         self.switchover_target.is_some()
     }
 
-    /// Forgets that a switchover has named the first leader, so that this leader can no longer
-    /// reset the lock to `(vacant)`.
+    /// Forgets which host an operator has chosen as the group's first leader. That host loses its
+    /// special right to reset the lock to `(vacant)`, meaning "never had a leader", if it finds the
+    /// VIP in use elsewhere.
     pub(crate) fn forget_switchover_target(&mut self) {
         self.switchover_target = None;
     }
 
-    /// Returns whether this host has seen the key as a lock. If so, a key that is no lock now was
-    /// overwritten, and may be repaired.
+    /// Returns whether this host has ever recognised the trigger key as a valid lock. If the key
+    /// holds something else later, another program must have overwritten it, and this host may
+    /// repair it.
     pub(crate) fn was_lock(&self, lease_params: &LeaseParams) -> bool {
         self.lock.is_some() && lease_params.keeps(Rule::GuardIsRestored)
     }
@@ -406,10 +423,13 @@ impl History {
         if was_known && read.state == LockState::Missing {
             self.record_deletion(read.index);
         }
-        // Decide whether an old state means a restore. It may instead be a slow read, overtaken by
-        // a watch that has already shown a newer state. So it counts only if the read was sent
-        // after we knew the newer state, or has a higher index than that state, which an overtaken
-        // read cannot have.
+        // A read that shows an old state of the key has two possible causes: the store was
+        // restored, or the read was slow and a watch reported a newer state first. Conclude that it
+        // was a restore only if a slow read is ruled out, in one of two ways:
+        //
+        // - The read was sent after this host already knew the newer state (`was_known`).
+        // - The state looks old, but has a higher index than the newest known one (`is_later`). A
+        //   slow read would have a lower index.
         let is_later =
             |shown: &Version| newest.is_some_and(|(newest, _)| shown.changed > newest.changed);
         let older = |shown: &Version| (was_known || is_later(shown)) && self.is_old(read);
@@ -463,8 +483,8 @@ impl History {
         }
         let of_this_key = |seen: &&Version| seen.created == shown.created;
         match self.highest.iter().find(of_this_key) {
-            // That incarnation of the key was deleted or replaced, so only a restore can bring it
-            // back.
+            // The creation index belongs to an earlier key of the same name, which has since been
+            // deleted or replaced. Only a restore can bring such a key back.
             Some(_) if shown.created != newest.created && shown.created != REUSES_INDEXES => true,
             Some(seen) => shown.changed <= seen.changed,
             None => {
@@ -475,24 +495,28 @@ impl History {
         }
     }
 
-    /// Starts the wait after a restore from a snapshot, which must outlast the lease of any leader
-    /// that was elected after that snapshot. Only a state of the key with an index above `index`
-    /// can show that a host has taken the lock since the restore.
+    /// Starts waiting after the store was restored from a snapshot. A leader that was elected after
+    /// the snapshot may still have the VIP, so the wait must outlast its lease.
+    ///
+    /// `index` marks the restore: a state of the key with a higher index was written afterwards,
+    /// and can show that a host has taken the lock since.
     fn wait_for_forgotten_leader(&mut self, now: Timestamp, index: u64, basis: WaitBasis) {
         let mut wait = basis.longest_wait;
         if basis.lacks_lock_delay {
-            // This host has seen a leader whose lock-delay it has not learned, and the restored
-            // store no longer knows it. Assume the longest possible lock-delay.
+            // This host has seen a leader, but did not learn its lock-delay in time. The restored
+            // store no longer has that leader's session, so assume the longest possible lock-delay.
             wait = wait.max(MAX_LOCK_DELAY + WAIT_EXTRA);
         }
-        // Find the erased leader's list of voters. If the lock did not refer to one, use the last
-        // list that was read. A leader that repairs an overwritten key drops the reference, but
-        // relies on its list until it next reads the lock.
+        // Find the voter list that the leader was using before the restore. Normally the lock
+        // referred to it. If not, fall back to the last list that was read from the store. The
+        // leader may still rely on that one: its repair of an overwritten key drops the reference,
+        // but it only notices that at its next read of the lock.
         let (_, unguarded) = core::mem::take(&mut self.newest_list);
         let list = self.guarded_by.or(unguarded);
-        // Wait much longer if this host was not among the erased leader's voters, who may still be
-        // extending its lease. The newest list may itself come from an earlier restore that this
-        // host has missed, so also check the list that the last leader was seen with.
+        // The voters of the leader from before the restore may still be extending its lease. If
+        // this host was not one of them, it must wait much longer. Check two voter lists: `list`,
+        // and the one in effect when a leader was last seen. The reason is that `list` may itself
+        // come from an earlier restore that this host did not notice.
         let is_unlisted = list.is_some_and(|list| !self.was_voter_on(list))
             || self.was_led_without_us(basis.list_index);
         if is_unlisted {
@@ -539,10 +563,11 @@ impl History {
         }
     }
 
-    /// Records a successful acquire that checked the lock's index against `index`.
+    /// Records that this host has acquired the lock, with a compare-and-set on `index`.
     ///
-    /// If this host has seen another leader at a higher index, the store must have been restored to
-    /// `index` in between. That leader may still have a lease, so this starts the wait for it.
+    /// That can reveal a restore from a snapshot. For example, this host has seen another leader at
+    /// index 9, and yet its acquire at index 5 succeeds. The other leader may still have a lease,
+    /// so this host then starts waiting for that lease to end.
     pub(crate) fn record_acquire(&mut self, now: Timestamp, index: u64, basis: WaitBasis) {
         self.has_trace = true;
         let lease_params = &basis.lease_params;
@@ -552,33 +577,42 @@ impl History {
         }
     }
 
-    /// Returns until when a leader that a restored store has forgotten may still have a lease, or
-    /// zero if there is none. Until then, this host must neither acquire or free the lock, nor lead
-    /// if its session holds the lock.
+    /// Returns the end of the wait after a restore from a snapshot, or zero if there is no such
+    /// wait.
+    ///
+    /// A leader that was elected after the snapshot may have a lease until then. Meanwhile, this
+    /// host must not acquire or free the lock. It must not lead either, even if its session holds
+    /// the lock.
     pub(crate) fn forgotten_until(&self) -> Timestamp {
         let restored = self.restored.as_ref();
         restored.map_or(Timestamp::ZERO, |restored| restored.until)
     }
 
-    /// Returns the end of the wait after a restore from a snapshot, but only if it is the
-    /// extra-long wait. That one applies if other hosts, but not this one, may be extending the
-    /// lease of the leader that the restore has erased.
+    /// Returns the end of the wait after a restore from a snapshot, if this host has to wait much
+    /// longer than a lock-delay. Returns `None` otherwise.
+    ///
+    /// The longer wait applies if a leader elected after the snapshot had voters, and this host was
+    /// not among them. Those peers may still be extending that leader's lease.
     pub(crate) fn forgotten_unlisted_until(&self) -> Option<Timestamp> {
         let restored = self.restored.as_ref()?;
         restored.is_unlisted.then_some(restored.until)
     }
 
-    /// Returns whether this state of the key may end the wait for a leader that a restored store
-    /// has forgotten. It may if, since the restore, a host has taken or released the lock, an
-    /// operator has forced a failover, or the key was deleted.
+    /// Returns whether `state` may end the wait that began when the store was restored from a
+    /// snapshot. That is so if one of these has happened since the restore:
+    ///
+    /// - A host has taken or released the lock.
+    /// - An operator has forced a failover.
+    /// - The key was deleted.
     pub(crate) fn is_over(&self, state: &LockState) -> bool {
         let Some(restored) = &self.restored else {
             return false;
         };
         match state {
-            // Recreating a deleted key involves a wait of one lock-delay, which normally replaces
-            // the wait after the restore. It is too short if other hosts may still be extending the
-            // erased leader's lease.
+            // A host that recreates a deleted key waits for one lock-delay anyway, so the wait
+            // after the restore is normally redundant. It is still needed if other hosts may be
+            // extending the lease of the leader from before the restore, because one lock-delay is
+            // then too short.
             LockState::Missing => !restored.is_unlisted,
             // The snapshot itself may contain an earlier forced failover, so accept only one that
             // was seen after the restore.

@@ -26,14 +26,15 @@ pub(crate) struct Liveness {
     /// Whether the check may exist on an agent, even if we believe that the agent has lost it.
     may_exist: bool,
     refreshed_at: Option<Timestamp>,
-    /// The request in flight. If it registers the check, the second value is whether it describes
-    /// this host as the leader.
+    /// The request in flight. The second value is `None` for a refresh. For a registration, it is
+    /// the request's `leads` parameter, which tells Consul's agent whether this host is the leader.
     in_flight: Option<(Pending, Option<bool>)>,
     due: bool,
 }
 
 impl Liveness {
-    /// Records that the check was registered at `at`, for a host that does not lead.
+    /// Records that the daemon's liveness check was registered at `at`, before creating a session.
+    /// A host without a session holds no lock, so that registration has `leads: false`.
     pub(crate) fn registered(&mut self, at: Timestamp) {
         self.registered_leads = Some(false);
         self.may_exist = true;
@@ -60,15 +61,20 @@ impl Liveness {
         self.may_exist
     }
 
-    /// Records a sign of life, which allows one refresh of the check. A sign of life is a response
-    /// to a renewal or confirmation, or such a request's failure while the lease or the session's
-    /// TTL has not expired.
+    /// Records that the daemon is making progress, which allows one refresh of its liveness check.
+    ///
+    /// Call this for each response to a session renewal or lock confirmation. Also call it if such
+    /// a request fails, as long as the lease or the session's TTL has not expired: the store is at
+    /// fault then, and the daemon is still working.
     pub(crate) fn record_sign_of_life(&mut self) {
         self.due = true;
     }
 
-    /// Refreshes the check if there was a sign of life, and the last refresh is old enough.
-    /// Registers the check again if the agent has lost it, or if `leads` has changed.
+    /// Refreshes the daemon's liveness check in the store, if the last refresh is old enough.
+    /// Registers the check again instead if Consul's agent has lost it, or if `leads` has changed.
+    ///
+    /// Does nothing unless `record_sign_of_life` has been called in between, so that a stuck daemon
+    /// lets the check expire.
     pub(crate) fn refresh(
         &mut self,
         now: Timestamp,
@@ -78,7 +84,8 @@ impl Liveness {
         outbox: &mut Outbox,
     ) {
         if self.in_flight.is_some() {
-            // Keep any new sign of life until the request in flight has completed.
+            // Send only one request at a time. Leave `due` as it is, so that a later call can still
+            // send the refresh.
             return;
         }
         let alive = core::mem::take(&mut self.due);
@@ -87,8 +94,9 @@ impl Liveness {
         };
         let interval = lease_params.refresh_interval(ttl);
         let wrong = self.registered_leads != Some(leads);
-        // There is about one sign of life per interval. Accept one that is slightly early, because
-        // waiting for the next one would refresh the check too late.
+        // The liveness check can be refreshed only after a response from the store, and those
+        // arrive about once per interval. So refresh even if this response is slightly early,
+        // because the next one would be too late.
         let due = self
             .refreshed_at
             .is_none_or(|at| now >= at + interval * 3 / 4);
@@ -101,9 +109,9 @@ impl Liveness {
             Call::PassLivenessCheck
         };
         self.refreshed_at = Some(now);
-        // Choose the request's timeout, normally the refresh interval. The fast takeover shortens
-        // that interval, which must not leave a slow store less time to respond, so use a third of
-        // the TTL in that case.
+        // The request's timeout is normally the refresh interval. With the fast takeover, that
+        // interval is shortened, and would be too tight for a slow store. Use a third of the TTL
+        // then.
         let timeout = match lease_params.may_be_direct() {
             true => ttl / 3,
             false => interval,

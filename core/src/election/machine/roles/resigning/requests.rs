@@ -24,8 +24,9 @@ pub(super) enum Request {
     ReadLock,
     HandOver(Successor),
     Release,
-    /// Resets the lock to `(vacant)`, meaning "never had a leader", in two requests. `None` reads
-    /// the lock's index, and `Some(index)` does the compare-and-swap.
+    /// Resets the lock to `(vacant)`, meaning "never had a leader". This takes two requests. The
+    /// first, `Retract(None)`, is a read that gets the lock's index. The second,
+    /// `Retract(Some(index))`, is a compare-and-swap on that index.
     Retract(Option<u64>),
     Destroy,
     /// Removes the liveness check of a process that is stopping.

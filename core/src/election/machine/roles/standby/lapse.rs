@@ -31,9 +31,11 @@ impl Standby {
         }
     }
 
-    /// Returns when a former leader whose lease has expired sends its next heartbeat. These
-    /// heartbeats stop after the long lock-delay, because they also keep the standbys from ending
-    /// the session.
+    /// Returns when to send the next heartbeat, if this host's lease has expired and it is trying
+    /// to regain it. The heartbeats tell the standbys to hold off their takeover.
+    ///
+    /// They stop after the configured `lock-delay`. Otherwise a host that cannot regain its lease
+    /// would keep the standbys from ever ending its session.
     pub(super) fn beat_deadline(
         &self,
         core: &MachineContext,

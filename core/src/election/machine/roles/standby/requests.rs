@@ -17,10 +17,12 @@ use crate::election::time::Timestamp;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Request {
     Confirmation,
-    /// Repairs the trigger key by writing it as an abandoned lock, which any host must wait for
-    /// before acquiring. `index` is `None` if the key is missing, and otherwise the index of the
-    /// overwritten key. If the last leader's list of voters still exists, the repaired lock refers
-    /// to it again.
+    /// Repairs a missing or overwritten trigger key. `index` is the overwritten key's index, or
+    /// `None` if the key is missing.
+    ///
+    /// The key is written as an abandoned lock, so that every host waits for the lock-delay before
+    /// acquiring it. If the last leader's voter list still exists, its number is put back into the
+    /// lock.
     Mark {
         index: Option<u64>,
     },
@@ -29,9 +31,11 @@ pub(super) enum Request {
         index: u64,
         voters: VotersChange,
     },
-    /// Gets a lease on a lock that our session already holds, by a write that deletes the list of
-    /// voters. A read would not be enough: one of those voters may already have sent a takeover,
-    /// which only a write makes fail.
+    /// Writes to a lock that our session already holds, so that this host may start a new lease.
+    /// The write removes the voter list.
+    ///
+    /// A read would not be enough, because a standby's request to take the lock from us may be in
+    /// flight. The write changes the lock's index, which makes that request fail.
     Reclaim {
         session: SessionId,
         index: u64,
@@ -43,9 +47,11 @@ pub(super) enum Request {
         index: u64,
         session: Option<SessionId>,
     },
-    /// Marks an abandoned lock as released, so that other hosts can acquire it at once. Sent by a
-    /// host that knows that the last leader's lease has ended, because it was one of that leader's
-    /// voters, but that cannot lead itself.
+    /// Marks an abandoned lock as released, so that other hosts can acquire it at once.
+    ///
+    /// The sender is a host that cannot lead itself, but used to extend the last leader's lease. It
+    /// therefore knows when that lease has ended, whereas other hosts would have to wait much
+    /// longer.
     Free {
         index: u64,
     },
@@ -271,9 +277,9 @@ impl Standby {
                 let voters = core.voters_when_taken(false, true);
                 Some((at, DeadlineReason::Retry, acquire(index, voters)?))
             }
-            // The store has a list of the last leader's voters, but the lock's flags no longer
-            // refer to it, so the key was overwritten. Write the reference back before starting to
-            // wait for the lock.
+            // A voter list exists in the store, but its number is missing from the lock's flags. So
+            // someone has overwritten the lock. Write the number back before starting to wait for
+            // the lock.
             LockState::Abandoned {
                 index, list: None, ..
             } if core.has_lost_guard() => retry(Request::Mark {
@@ -286,10 +292,12 @@ impl Standby {
                     index: Some(*index),
                 })
             }
-            // Acquire the abandoned lock after the wait. The exception is a voter of the last
-            // leader that is configured with other VIPs than the group. It frees the lock instead
-            // (next arm), because better hosts that were not voters would otherwise have to wait
-            // much longer.
+            // Acquire the abandoned lock once the wait is over.
+            //
+            // Skip this if this host is configured with the wrong VIPs and was one of the last
+            // leader's voters. It then releases the lock for the correctly configured hosts (next
+            // arm). Without that release, those that were not voters would have to wait much
+            // longer.
             LockState::Abandoned { index, list, value }
                 if can_hold && !(core.is_outvoted() && core.voters_of(*list).is_some()) =>
             {
@@ -300,9 +308,10 @@ impl Standby {
                 let voters = core.voters_when_taken(list.is_some(), false);
                 Some((at, DeadlineReason::WaitedOut, acquire(index, voters)?))
             }
-            // This host will not lead, but as one of the last leader's voters, it knows when that
-            // leader's lease ends. It then marks the lock as released for the other hosts. Its own
-            // VIP must be gone first, because it may have been that leader itself.
+            // This host will not lead, but it was one of the last leader's voters, so it knows when
+            // that leader's lease ends. At that time, mark the lock as released, which spares hosts
+            // that were not voters a much longer wait. The VIP must be off this host first, because
+            // this host may itself be the last leader.
             LockState::Abandoned { index, list, value }
                 if core.voters_of(*list).is_some() && core.vip.is_off() =>
             {

@@ -63,9 +63,9 @@ impl Standby {
                     self.not_before = now + self.backoff.next(&mut core.rng);
                 }
                 if matches!(request, Request::Mark { index: Some(_) }) {
-                    // The repair of the key may have failed because it expected a list of voters
-                    // that has been deleted. Give the watch on the group's keys time to show that
-                    // before retrying.
+                    // The write that repairs an overwritten trigger key has failed, perhaps because
+                    // it expected a voter list that has since been deleted. Before retrying, give
+                    // the watch on the group's keys time to report such a deletion.
                     self.not_before = self.not_before.max(now + WATCH_INTERVAL);
                 }
                 None
@@ -73,8 +73,9 @@ impl Standby {
             Request::Acquire { index, voters, .. } => {
                 self.acquired(core, now, sent, index, voters, result)
             }
-            // The store refuses the write that this host needs for a lease. Give up the session, so
-            // that other hosts can get the lock.
+            // Our session holds the lock, but this host may lead only after a write to the lock,
+            // and the store permanently refuses that write. Give up the session, so that other
+            // hosts can get the lock.
             Request::Reclaim { .. } if result.as_ref().is_err_and(Failure::is_final) => {
                 Some(Next::SessionGone)
             }
@@ -92,18 +93,19 @@ impl Standby {
         own: Option<&SessionId>,
         result: Result<Answer, Failure>,
     ) -> Option<Next> {
-        // Results of watches were dropped while this read was in flight. So read the key again,
-        // unless the code below accepts this response.
+        // The known state of the lock may be outdated, because watch results were ignored while
+        // this read was in flight. Forget it. If the code below does not get a new state from this
+        // response, the key is read again.
         self.view = View::Unknown;
         let Ok(Answer::Lock(read)) = result else {
             core.listener.not_confirmed();
             self.not_before = now + self.backoff.next(&mut core.rng);
             return None;
         };
-        // This host may lead only on a read that was sent after a probe had found no other host
-        // with the VIP. A slow store may answer a later read first. That read was sent after the
-        // probe too, so accept it instead. The earlier read must be recent, though: after a
-        // suspend, it may be far beyond its timeout.
+        // This host may lead only on a read that was sent after a probe found no other host with
+        // the VIP. `cleared` identifies such a read, A. A slow store may answer a later read, B,
+        // before A. B was also sent after the probe, so accept B in place of A. This requires that
+        // A is recent: after a suspend, A and its probe may be far older than A's timeout.
         let recent = now.before(CALL_TIMEOUT)..=sent.issued_at;
         let is_cleared = |confirmation: &Pending| {
             Some(confirmation.op) == self.cleared && recent.contains(&confirmation.issued_at)
@@ -142,9 +144,10 @@ impl Standby {
                 core.history.record_acquire(now, index, core.wait_basis());
             }
             if core.history.forgotten_until() > now + core.longest_wait() {
-                // The store was restored from a snapshot, and this host must wait unusually long
-                // for the lease of a leader that was elected after it. Other hosts may have a
-                // shorter wait, so give up the session to free the lock for them.
+                // The store was restored from a snapshot. A leader elected after that snapshot may
+                // still have a lease, and this host would have to wait unusually long for it to
+                // end. Other hosts may have a shorter wait, so give up the session to free the lock
+                // for them.
                 return Some(Next::SessionGone);
             }
             if now < core.history.forgotten_until() {
@@ -179,9 +182,9 @@ impl Standby {
                 self.wait_for_forgotten_leader(core);
                 return None;
             }
-            // An acquire normally deletes the list of voters, so forget it. The exception is a
-            // leader that has regained its lock after losing its session: its list stays in the
-            // store, even if the lease has expired meanwhile.
+            // The write that took the lock has normally deleted the voter list, so drop our copy of
+            // it. `Kept` is the exception: a leader has taken its own lock back with a new session.
+            // Its list stays in the store, even if its lease has expired meanwhile.
             if !matches!(voters, VotersChange::Kept { .. }) {
                 core.voter_support.forget_lists();
             }
@@ -215,11 +218,11 @@ impl Standby {
         None
     }
 
-    /// Delays leading, although our session holds the lock, because the store was restored from a
-    /// snapshot. A leader that was elected after the snapshot may still have a lease.
+    /// Postpones leading after the store was restored from a snapshot, although our session holds
+    /// the lock. Another host, elected after the snapshot, may still have a lease.
     ///
-    /// This host also stops promising that leader not to take the lock, because it will lead as
-    /// soon as the wait ends.
+    /// This host will lead as soon as the wait ends, so it must not extend that other host's lease
+    /// any further. It therefore stops vouching.
     fn wait_for_forgotten_leader(&mut self, core: &mut MachineContext) {
         core.vouching.refuse();
         self.view = View::Unknown;
@@ -227,10 +230,15 @@ impl Standby {
         (self.held, self.lapse) = (None, None);
     }
 
-    /// Handles a consistent read which shows that our session holds the lock. Usually, this host
-    /// then leads. If another host's takeover may be in flight, it first schedules a write to the
-    /// lock, which makes that takeover fail. A host that has kept leading without a session
-    /// continues on its existing lease.
+    /// Handles a consistent read which shows that our session holds the lock. There are three
+    /// cases:
+    ///
+    /// - Usually, the read starts a lease, and this host leads.
+    /// - If another host's takeover may be in flight, the read starts no lease. A host that is
+    ///   still leading after the loss of its previous session then continues on the lease that it
+    ///   has.
+    /// - Any other host in that situation must first write to the lock, which makes the takeover
+    ///   fail.
     fn holds(
         &mut self,
         core: &mut MachineContext,

@@ -36,8 +36,9 @@ use crate::election::status::Holder;
 use crate::election::time::Timestamp;
 use crate::election::voters::ListNumber;
 
-/// For how many heartbeat intervals a voter waits between the store's response and its takeover. If
-/// the whole network was down, the leader's next heartbeat then arrives first.
+/// How many heartbeat intervals a standby waits between reading the lock and taking it from a
+/// silent leader. After an outage of the whole network, this gives a leader that is still alive
+/// time to get a heartbeat through.
 const LISTENS: u32 = 2;
 
 /// The shortest pause between two consistent reads while possibly no host has the VIP. The reads
@@ -74,9 +75,13 @@ impl HeldLock {
             .then(|| core.lock_delay_of(voters))
     }
 
-    /// Returns when the holder's lease has certainly expired, provided that the lock's index stays
-    /// the same. That is one lock-delay after both this host's last promise and its first sight of
-    /// the index. Returns `None` if this host may not use the fast takeover.
+    /// Returns the time by which the lock holder's lease has certainly expired, provided that the
+    /// lock's index does not change. That is one lock-delay after the later of two events:
+    ///
+    /// - This host last promised the leader not to take the lock.
+    /// - This host first saw the lock's current index.
+    ///
+    /// Returns `None` if this host may not use the fast takeover.
     fn lease_over_at(&self, core: &MachineContext) -> Option<Timestamp> {
         let keeps = |rule| core.params.lease_params.keeps(rule);
         let vouched = core.vouching.last_at();
@@ -92,8 +97,8 @@ impl HeldLock {
         Some(self.lease_over_at(core)?.before(listening(core)))
     }
 
-    /// Returns when the response to the consistent read arrived, if that read was sent late enough
-    /// (at or after `read_at`) to precede a takeover.
+    /// A takeover requires a fresh consistent read of the lock, sent at or after `read_at`. Returns
+    /// when the response to such a read arrived, or `None` if there has been none.
     fn confirmed_at(&self, core: &MachineContext) -> Option<Timestamp> {
         let (sent, answered) = self.confirmation?;
         (sent >= self.read_at(core)?).then_some(answered)
@@ -156,9 +161,11 @@ impl Standby {
         }
     }
 
-    /// Returns the latest time to send the next consistent read, even if earlier reads are in
-    /// flight or have failed. Returns `None` unless this host is preparing a fast takeover, or
-    /// trying to regain its own expired lease.
+    /// Returns the deadline for the next consistent read while possibly no host has the VIP. The
+    /// read is sent even if earlier reads are still in flight, or have failed.
+    ///
+    /// This applies to a standby that is preparing a fast takeover, and to a leader whose lease has
+    /// just expired. Returns `None` otherwise.
     pub(super) fn urgent_confirmation_at(&self, core: &MachineContext) -> Option<Timestamp> {
         let unproven = self
             .held
@@ -189,9 +196,10 @@ impl Standby {
             let at = self.urgent_confirmation_at(core)?;
             return Some((at, DeadlineReason::Silence, Request::Confirmation));
         };
-        // If the leader's last heartbeat asked for no promise, the leader is alive but its lease
-        // has expired. Give it one lock-delay to get a new lease by writing to the lock, before
-        // taking over.
+        // A leader whose lease has expired keeps sending heartbeats, but no longer asks for
+        // promises in them. So a heartbeat that is newer than our last promise shows a live leader
+        // without a lease. Before taking over, give that leader one lock-delay to regain its lease
+        // by writing to the lock.
         let grace = match core.listener.last_heartbeat_at() > core.vouching.last_at() {
             true => held.lock_delay(core)?,
             false => listening(core),
@@ -211,7 +219,8 @@ impl Standby {
                 .ranked_acquire_at(own, free_at, false)
                 .max(core.flaps.campaign_after()),
             None if core.vip.is_off() && is_only_voter => free_at,
-            // The voters that can lead go first.
+            // This host cannot lead, so it would only release the lock for others. Wait until the
+            // voters that can lead have had their chance to take the lock.
             None if core.vip.is_off() => free_at + AFTER_ALL_RANKS,
             None => return None,
         };

@@ -12,11 +12,14 @@ use crate::election::session::SessionId;
 use crate::election::time::Timestamp;
 
 impl Standby {
-    /// Decides whether to stop extending the lease of `leader` with promises not to take the lock.
-    /// This host stops in two cases: another leader holds the lock, or `leader` has been without
-    /// the lock for the duration `loyalty` and another host could lead.
+    /// Decides whether this host stops vouching for `leader`. Vouching extends the leader's lease,
+    /// by promising not to take the lock. This host stops in two cases:
     ///
-    /// Both cases need a recent consistent read, so the promises continue while the store is
+    /// - Another leader holds the lock.
+    /// - `leader` has been without the lock for the duration `loyalty`, and another host could
+    ///   lead.
+    ///
+    /// Both cases need a recent consistent read, so vouching continues while the store is
     /// unreachable.
     pub(crate) fn review_leader(
         &mut self,
@@ -45,13 +48,13 @@ impl Standby {
         }
     }
 
-    /// Stops the extension of a leader's lease if that leader has lost its session, its network
-    /// port seems dead, and this host could lead instead. Without a session, the leader cannot
-    /// report through the store that it is cut off.
+    /// Lets the lease of a leader run out if that leader seems cut off from the VIP's network, and
+    /// this host could lead instead. This handles only a leader that has lost its session, and so
+    /// cannot report the problem through the store itself.
     ///
     /// If this host is one of the voters that extend the lease, it stops doing so after `RECOVERY`.
-    /// Otherwise it asks the voters to stop, because they may be hosts that never lead and so do
-    /// not probe the VIP.
+    /// Otherwise it asks the voters to stop. They may not notice the problem by themselves, because
+    /// a voter that never leads does not probe the VIP.
     pub(crate) fn review_port(
         &mut self,
         core: &mut MachineContext,

@@ -39,12 +39,12 @@ impl Group {
         theirs.is_some_and(|theirs| differ(theirs, &params.options.vips))
     }
 
-    /// Returns whether another candidate should lead instead of this host, because this host is
-    /// configured with other VIPs.
+    /// Returns whether this host's configured VIPs seem to be the wrong ones, so that another
+    /// candidate should lead instead. The rule depends on whether a previous leader is known:
     ///
-    /// That is so if this host shares no VIP with the last leader, and another candidate does. If
-    /// no leader is known, it is so if this host shares no VIP with any candidate, while two others
-    /// agree with each other.
+    /// - If so, this host must share no VIP with that leader, while another candidate does.
+    /// - If not, this host must share no VIP with any candidate, while two other candidates agree
+    ///   with each other.
     pub(crate) fn is_outvoted(&self, params: &Params) -> bool {
         let agreeing = |vips: &[IpAddr]| {
             self.others_vips(params)
@@ -60,8 +60,9 @@ impl Group {
         }
     }
 
-    /// Returns both sets of VIPs if this host has no VIP in common with the last leader, or with
-    /// any other candidate.
+    /// Returns this host's VIPs and those of another host, if they indicate a configuration
+    /// mismatch. There is a mismatch if this host shares no VIP with the last leader. There is also
+    /// one if none of the other candidates shares a VIP with this host.
     pub(crate) fn mismatch(&self, params: &Params) -> Option<Mismatch> {
         let theirs = match self.differs_from_leader(params) {
             true => self.leader_vips.clone(),

@@ -16,20 +16,23 @@ use core::time::Duration;
 use crate::election::candidate::{Candidate, GroupRead, is_demoted};
 use crate::election::time::Timestamp;
 
-/// The wait before the first handover. It covers the default `health-interval`.
+/// The minimum time for which a leader with a failing health check waits before handing over to a
+/// healthy host. At the default `health-interval`, this is long enough for the other host to run
+/// its own check again.
 pub(crate) const SHORTEST_WAIT: Duration = Duration::from_secs(2);
 
 /// The time that a check's result needs to reach the leader, through the agent and the store.
 const REPORT_DELAY: Duration = Duration::from_secs(1);
 
-/// The longest interval assumed for a script whose agent does not report one (Consul before 1.11).
+/// The upper limit when estimating how often a Consul script check runs. An estimate is needed
+/// because agents before Consul 1.11 do not report the check's interval.
 const LONGEST_ASSUMED_INTERVAL: Duration = Duration::from_secs(30);
 
 /// What the candidate entries have shown about the hosts' `prefer` checks.
 #[derive(Debug, Default)]
 pub(crate) struct CheckSkew {
-    /// Whether the `prefer` check of the previous leader was failing when that host was last seen
-    /// leading.
+    /// Whether the previous leader's health check was failing when that host was last seen leading.
+    /// That is possible with `health-mode: prefer`.
     was_previous_leader_failing: bool,
     /// The last state of each host's check, by trigger value. A handover replaces a host's entry,
     /// so the state outlives the entry.
@@ -83,13 +86,16 @@ impl CheckSkew {
         }
     }
 
-    /// Returns how long a leader whose health check fails (in `prefer` mode) waits before handing
-    /// over to a host whose check passes.
+    /// Returns how long a leader whose health check fails (`health-mode: prefer`) waits before
+    /// handing over to a host whose check passes.
     ///
-    /// If the previous leader was failing too, the wait covers one check `interval`, because the
-    /// other host may just not have noticed the same failure yet. An unknown interval is estimated,
-    /// but only once two hosts have been seen failing together. Otherwise a high estimate would
-    /// delay handovers for unrelated failures.
+    /// Normally the wait is short. But if the previous leader was failing too, the failure may
+    /// affect all hosts, and the other host may just not have run its check yet. The wait is then
+    /// longer than `interval`, the time between two runs of the check.
+    ///
+    /// If `interval` is unknown, an estimate is used, but only after two hosts have been seen
+    /// failing at the same time. The estimate may be high, and should not delay handovers for
+    /// failures of a single host.
     pub(crate) fn wait(&self, interval: Option<Duration>) -> Duration {
         let estimate = self.has_shared_failure.then(|| {
             let shortest = self.shortest_failure.unwrap_or(Duration::MAX);
