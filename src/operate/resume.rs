@@ -13,8 +13,9 @@ use super::{Error, Operator, refuse, text};
 use crate::wording;
 
 impl<S: Admin> Operator<'_, S> {
-    /// Allows a drained host to lead again. Then waits until the host has rejoined the election in
-    /// each group in which it is fit to lead.
+    /// Allows a drained host to lead again. Then waits briefly for the host to rejoin the
+    /// elections, and prints its state. It is not an error if the host does not rejoin, for example
+    /// because it is unhealthy.
     pub(super) async fn resume(&self, host: &str) -> Result<(), Error> {
         let (views, host_drains) =
             wait::read(async || self.inspector.read_views(self.groups).await).await?;

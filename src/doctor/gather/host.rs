@@ -134,7 +134,8 @@ fn daemon_has_port(daemons: &[u32], sockets: &[Socket], has_others: bool) -> Opt
 
 /// Determines whether the settings and the kernel allow a fast takeover from a dead leader.
 ///
-/// The kernel must support our nftables rules (the fence). They are tested without being installed.
+/// The kernel must support our nftables rules (the fence). They are tested without changing this
+/// host's active ruleset.
 fn takeover(config: &Config) -> Option<Takeover> {
     let is_for_replicas = config
         .follow
