@@ -26,7 +26,7 @@ use super::control::directories;
 use super::daemons::{RunningDaemon, running};
 use super::service::{self, StoppedDaemon, installed_files, why_no_daemon};
 use crate::cli::{self, Cli, Command};
-use crate::config::options::{DCS_TYPE, TRIGGER_KEY, TRIGGER_VALUE};
+use crate::config::options::{DCS_TYPE, TRIGGER_KEY};
 use crate::config::{Flags, process_environment};
 use crate::operate::text::one_line;
 use crate::operate::{pick, warn};
@@ -129,12 +129,11 @@ impl Settings {
     /// Returns the settings for a CLI command that targets a daemon which is not running. `flags`
     /// are the flags that the daemon would be started with.
     pub(crate) fn of_stopped(mut cli: Cli, flags: Flags) -> Self {
-        for name in [DCS_TYPE.name, TRIGGER_VALUE.name] {
-            if cli.flags.get(name).is_none() {
-                // Only systemd can expand a variable.
-                cli.flags
-                    .set(name, flags.get(name).filter(|value| !value.contains('$')));
-            }
+        if cli.flags.get(DCS_TYPE.name).is_none() {
+            // Ignore a value that refers to a variable, because only systemd can expand it.
+            let store = flags.get(DCS_TYPE.name);
+            let store = store.filter(|value| !value.contains('$'));
+            cli.flags.set(DCS_TYPE.name, store);
         }
         cli.flags.vip_manager_config = flags.vip_manager_config;
         cli.flags.config_dir = flags.config_dir;

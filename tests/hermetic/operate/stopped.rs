@@ -158,10 +158,10 @@ fn status_drain_and_resume_include_groups_in_config_dir_of_stopped_but_enabled_s
         let groups = format!("{FILES}/groups");
         fs::create_dir(&groups).unwrap();
         let url = &consul.url;
-        let text = format!("dcs-endpoints: [{url}]\ntrigger-key: vip/b\n");
+        let text = format!("dcs-endpoints: [{url}]\ntrigger-key: vip/b\ntrigger-value: web2\n");
         write(Path::new(&groups), "b", &text);
         fs::remove_file(format!("{FILES}/b.yml")).unwrap();
-        let flags = format!("--config-dir={groups} --dcs-type=consul --trigger-value=web2");
+        let flags = format!("--config-dir={groups} --dcs-type=consul");
         for (state, is_covered) in [("enabled", true), ("disabled", false)] {
             let state =
                 format!("{state}\nExecStart={{ argv[]=vip-elector {flags} $MANAGE_VIP ; }}");

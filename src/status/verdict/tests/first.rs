@@ -82,7 +82,7 @@ fn status_during_initial_setup_lists_the_machines_that_still_need_installing() {
     let verdict = before_first(without(&["a", "b"]), None);
     let message = verdict.reasons[0].to_string();
     assert!(
-        verdict.state == Unknown && message.contains("on a and b, install"),
+        verdict.state == Unknown && message.contains("enable its service on a and b"),
         "{message}"
     );
     let ill = before_first(without(&["b"]), Some("its check fails".to_owned()));

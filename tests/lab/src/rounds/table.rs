@@ -103,7 +103,7 @@ mod tests {
                 "host crash          12         8120 ms        4060 ms             3         0 ms        2         1 ms     0 ms       1",
                 "nobody hears it      1          * 9 ms         * 4 ms             0            -        2         1 ms     0 ms       1",
                 "clock steps          0               -              -             0            -        2         1 ms     0 ms       1",
-                "clock steps: not done: there is no library",
+                "clock steps: skipped: there is no library",
             ]
         );
     }
