@@ -14,16 +14,16 @@ use crate::follow::params::{FollowerParams, SHORT_LOCK_DELAY};
 use crate::follow::patroni::Answer;
 use crate::follow::rules::Rule;
 
-/// The heartbeat interval of an idle follower, which has no VIP, lease or wait. Any other follower
-/// sends heartbeats as often as it reads.
+/// The heartbeat interval while this host neither holds the VIP nor is waiting to add it. At other
+/// times, heartbeats are sent at the faster polling interval.
 const IDLE_INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
 pub(super) struct Peers {
     params: FollowerParams,
     pub(super) all: BTreeMap<PeerId, Peer>,
-    /// How long the promises that hosts make in heartbeats last, such as the promise not to take
-    /// the VIP. Derived from Patroni's settings, and `None` until Patroni's members are known.
+    /// The validity periods of promises sent in heartbeats, such as "I will not take the VIP".
+    /// Derived from Patroni's settings. `None` until Patroni's members are known.
     pub(super) times: Option<Times>,
     has_us: bool,
     /// The longest lock-delay of all followers.
@@ -209,9 +209,9 @@ impl Peers {
         (self.started_at <= at && at <= now).then_some(at)
     }
 
-    /// Returns whether a Patroni member may still hold the VIP. That is always so for a member that
-    /// Patroni lists. A member that has disappeared is ruled out only if another host was seen with
-    /// the lease long after the disappearance: longer than a failover can take.
+    /// Returns whether `peer` may still hold the VIP. Any current Patroni member may. A former
+    /// member may too, until a full failover time has passed since it left and some host is then
+    /// seen holding the lease.
     pub(super) fn may_have_lease(&self, peer: &Peer) -> bool {
         peer.is_listed || self.holder_seen_at <= Some(peer.present_at + self.failover())
     }
@@ -220,11 +220,11 @@ impl Peers {
         self.times.unwrap_or_default().failover
     }
 
-    /// Returns whether a lease that starts at `sent` must be a short (1 s) one.
+    /// Returns whether a lease that starts at `sent` must be limited to 1 s.
     ///
-    /// A peer that was told that this host uses only short leases may take the VIP after 1 s. A
-    /// full-length lease is therefore allowed only if each such peer has promised to leave the VIP
-    /// alone until that lease ends.
+    /// This host may have told a peer that its leases last only 1 s, so that the peer can take over
+    /// sooner. A longer lease is then safe only if that peer has promised not to take the VIP
+    /// before the lease ends.
     pub(super) fn need_short_lease(&self, sent: Timestamp) -> bool {
         let expects = |peer: &Peer| sent <= peer.owed.short_until && !self.covers(peer, sent);
         match self.times {
@@ -243,9 +243,9 @@ impl Peers {
     fn covers(&self, peer: &Peer, sent: Timestamp) -> bool {
         let length =
             self.params.lock_delay * u32::from(self.params.keeps(Rule::LeaseEndsWithinPromise));
-        // Ignore the peer's promise not to take the VIP if it arrived more than about 1 s after
-        // `sent`. The peer expects this host's leases to last only 1 s, so it may have taken the
-        // VIP before it made such a late promise.
+        // A peer's promise not to take the VIP counts only if it arrived within about 1 s of
+        // `sent`. After that, the peer may have assumed that our lease had expired, and taken the
+        // VIP already.
         let is_in_time = Lease::new(FollowerParams::of_short_lease(), sent)
             .is_live(peer.reported.promised_since);
         is_in_time && sent + length <= peer.reported.promised_until
@@ -269,9 +269,9 @@ impl Peers {
         }
         let listed = || self.all.values().filter(|peer| peer.is_listed);
         let covers = |peer| self.covers(peer, sent);
-        // The other hosts' promises not to take the VIP can extend the lease, but only while this
-        // host's Patroni responds 200 ("the leader"). Those hosts also query this host's Patroni,
-        // and cancel their promises once it has responded 503 for a while.
+        // Extend the lease if all other members have promised not to take the VIP, and the local
+        // Patroni says that it leads. The second condition is needed because the members cancel
+        // their promises if our Patroni keeps denying that it leads.
         let confirms_leader = own.is_some_and(|answer| answer.confirms_leader());
         if self.all.values().any(covers)
             && (listed().all(covers) || !params.keeps(Rule::EveryMemberPromises))
@@ -279,10 +279,9 @@ impl Peers {
         {
             return Some(sent);
         }
-        // Extend the lease only if this host's Patroni leads, or is a primary that has lost its
-        // leader key and is retaking it in failsafe mode. Accepting the second case adds no risk. A
-        // Patroni that has lost the key without noticing responds "I lead" during that same time,
-        // and we accept that too.
+        // The local Patroni must say that it leads, or be a primary that is retaking its lost
+        // leader key in failsafe mode. The latter is no riskier than a Patroni that has not yet
+        // noticed the loss and still says that it leads.
         let own =
             own.filter(|answer| confirms_leader || is_failsafe && answer.is_primary_without_key())?;
         // If Patroni is paused and lists no other member, do not trust its claim to lead. A paused
@@ -293,10 +292,9 @@ impl Peers {
         {
             return None;
         }
-        // Extend the lease if every other member's Patroni has responded 503 ("not the leader").
-        // The lease starts when the oldest of these requests was sent. This is safe because a
-        // member can only have become the leader later than that, and must then wait for longer
-        // than this lease lasts before it adds the VIP.
+        // Extend the lease if every other member's Patroni has said that it is not the leader,
+        // counting from when the oldest of those queries was sent. A member that is promoted
+        // afterwards waits longer than one lease before it adds the VIP, so the two cannot overlap.
         let lax = (!params.keeps(Rule::EveryMemberDenies)).then_some(sent);
         listed().try_fold(sent, |at, peer| {
             Some(at.min(peer.denial.map(|denial| denial.to).or(lax)?))
@@ -327,9 +325,8 @@ impl Peers {
         is_idle: impl Fn(&Peer) -> bool,
     ) -> Option<Timestamp> {
         let (params, lock_delay) = (&self.params, self.lock_delay);
-        // A host that this one has never heard of may hold the VIP, so wait for a full lock-delay.
-        // Skip that only if Patroni's leader key exists, and a known host was recently seen with
-        // the lease.
+        // Wait a full lock-delay, in case an unknown host holds the VIP. This is unnecessary if
+        // Patroni has a leader key and we recently saw a known host holding the VIP's lease.
         let knows_all = self.times.is_some()
             && self
                 .holder_seen_at
@@ -349,10 +346,9 @@ impl Peers {
             .values()
             .filter(|peer| self.may_have_lease(peer) && !is_idle(peer))
         {
-            // This peer may hold the VIP. If Patroni's leader key is missing, the peer can keep
-            // extending its lease indefinitely, so there is no time at which the lease is sure to
-            // have expired. This host cannot add the VIP until the peer reports that it has given
-            // the VIP up.
+            // This peer may hold the VIP. While Patroni has no leader key, no read tells the peer
+            // that it has been replaced, so it may renew its lease indefinitely. Wait until it
+            // reports that it has given up the VIP.
             if !has_key && params.keeps(Rule::NoKeyNeedsEveryFollower) {
                 return None;
             }
@@ -363,8 +359,8 @@ impl Peers {
         (has_key || self.times.is_some()).then_some(end)
     }
 
-    /// Returns whether the lease holder has sent no heartbeat for so long that Patroni is about to
-    /// choose another leader.
+    /// Returns whether a Patroni failover is likely soon, because the host with the VIP has stopped
+    /// sending heartbeats and has probably failed.
     pub(super) fn expect_failover(&self, now: Timestamp) -> bool {
         let is_due = |peer: &Peer| {
             peer.owed.promised_until <= now + SHORT_LOCK_DELAY && now <= peer.reported.short_until

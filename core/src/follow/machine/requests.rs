@@ -1,5 +1,5 @@
-//! Pure: the timing of a follower's requests. Safety does not depend on this timing. It does depend
-//! on the record, also kept here, of which reads were not linearizable.
+//! Pure: schedules a follower's requests, and tracks which reads in flight may return stale data.
+//! Only that tracking matters for safety; the timing does not.
 
 use alloc::collections::BTreeSet;
 use core::time::Duration;
@@ -12,11 +12,11 @@ use crate::follow::params::{FollowerParams, Source};
 /// two reads.
 pub(super) const REPEAT: Duration = Duration::from_millis(20);
 
-/// Returns whether the `number`th read of Patroni's leader key should be a consistent one, during a
-/// period in which the peers' responses keep the lease alive instead of the store.
+/// Returns whether the `number`th read of Patroni's leader key should be consistent, counting from
+/// when the peers began to keep the lease alive instead of the store.
 ///
-/// Reads 1 and 4, and every multiple of 16, are consistent. The rest are cheaper stale reads, which
-/// are enough to reveal another leader.
+/// The 1st, the 4th and every 16th read are consistent. The rest are cheaper stale reads, which are
+/// enough to detect a new leader.
 const fn is_spare_confirmation(number: u32) -> bool {
     matches!(number, 1 | 4) || number.is_multiple_of(16)
 }
@@ -30,8 +30,8 @@ pub(super) struct Requests {
     was_stale_read: bool,
     /// The duration of the last measured read.
     pub(super) took: Duration,
-    /// Counts consecutive reads of the store that the lease did not depend on, because the peers'
-    /// responses were keeping it alive at the time.
+    /// The number of consecutive store reads sent while the peers, rather than the store, were
+    /// keeping the lease alive.
     spare_reads: u32,
     is_hurried: bool,
     pub(super) patroni: Single,
@@ -43,9 +43,8 @@ pub(super) struct Requests {
 pub(super) struct RequestSchedule {
     pub(super) from: Timestamp,
     pub(super) every: Duration,
-    /// An extra time at which to send the request, besides the regular interval. It is set to the
-    /// end of a new leader's wait, because only a request sent after that time can complete the
-    /// wait.
+    /// A time at which to send one extra request. A new leader must wait before adding the VIP and
+    /// then check once more; this schedules that check without delay.
     pub(super) also_at: Option<Timestamp>,
 }
 
@@ -139,10 +138,8 @@ impl Requests {
         let schedule = RequestSchedule {
             from: from.max(schedule.from),
             every,
-            // `also_at` is the time of the consistent read that a new leader needs before it adds
-            // the VIP. It is normally dropped once any read has been sent after that time. But a
-            // stale read is no substitute, so in that case move `also_at` to just after the stale
-            // read.
+            // A new leader needs one consistent read at or after `also_at` before it adds the VIP.
+            // A stale read does not count, so keep the extra read scheduled after it.
             also_at: match self.last_read.filter(|_| self.was_stale_read) {
                 Some(stale_read_at) => schedule
                     .also_at

@@ -9,9 +9,9 @@ use crate::election::time::Timestamp;
 use crate::follow::params::{LOCK_DELAY, SHORT_LOCK_DELAY, Source};
 use crate::follow::patroni::Seen;
 
-/// Determines when the daemon stops relying on its regular check of Patroni's leader: once a result
-/// is overdue by `1 / LATE` of the lease's length. It then queries Patroni's REST API on each
-/// member, because those responses can extend the lease too.
+/// A check of who leads Patroni counts as late once it is overdue by the lease duration divided by
+/// this number. The daemon then queries each member's Patroni directly, as another way to extend
+/// the lease.
 const LATE: u32 = 8;
 
 impl Machine {
@@ -82,10 +82,9 @@ impl Machine {
                     .wait_is_over()
                     .filter(|_| self.probes_network())
                     .map(|_| often);
-                // Ask the old leader to hand over its lease, but only for a limited time. The lease
-                // would be backdated to the first consistent read that showed this host as the
-                // leader. Once that read is older than the lease's length, a handover would be
-                // useless.
+                // Ask the old leader to hand over its lease, unless that lease would already be
+                // expired on arrival. A handed-over lease counts from the first consistent read
+                // that showed this host as the leader.
                 let is_of_use = |confirmed| self.lease_from(confirmed, confirmed).is_live(now);
                 let may_request = wait.has_key() && wait.confirmed.is_some_and(is_of_use);
                 handover_request = may_request
@@ -100,16 +99,15 @@ impl Machine {
                 read.every = self.params.standby_read_interval(
                     now < self.alert_until || self.peers.expect_failover(now),
                 );
-                // If reads of the store are late, query this host's Patroni, which may still reach
-                // the store and become the leader.
+                // If the store is slow to respond, ask the local Patroni whether it leads. Patroni
+                // may be able to reach the store even though this daemon cannot.
                 own = (self.params.source == Source::Key).then_some(RequestSchedule {
                     from: late.from + read.every,
                     ..read
                 });
-                // If this host may be about to become the leader, poll at the faster rate already.
-                // A new leader has to wait before it adds the VIP, and that wait restarts if two
-                // reads are too far apart. If the first response is slow, sending the second read
-                // only after it arrives would be too late.
+                // Start polling faster if this host may soon become the leader. A new leader's
+                // waiting period restarts if two reads of Patroni's state are too far apart, so
+                // speeding up only after the first response could be too late.
                 if now < self.alert_until || matches!(self.seen(), Some(Seen::Own { .. })) {
                     read.every = read.every.min(self.need(now).every);
                 }
@@ -141,14 +139,14 @@ impl Machine {
     }
 
     fn need(&self, now: Timestamp) -> Need {
-        // Choose the polling interval. A new leader's wait for the VIP must survive one lost or
-        // reordered read without restarting. A lease must survive two such reads without expiring.
+        // Choose a polling interval that tolerates lost or reordered reads: one while waiting to
+        // add the VIP, and two while holding a lease.
         let of_wait = self.params.longest_gap() * 2 / 5;
         let length = |lease: &Lease| lease.params().lock_delay();
         let length = match self.state {
-            // This host is about to get a lease, and the first reads to extend it will be sent
-            // before it starts. So poll already at the rate that the lease needs. That is pointless
-            // if a read takes longer than the lease lasts.
+            // This host is about to get a lease, and reads sent now will be the first to renew it.
+            // So poll as often as if it had the lease, unless reads are too slow to renew it
+            // anyway.
             State::Waiting(_) => Some(length(&self.lease_from(now, now)))
                 .filter(|lease_length| self.requests.took < *lease_length),
             State::Standby | State::Holding(_) | State::Leaving(_) => self.lease().map(length),

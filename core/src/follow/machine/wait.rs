@@ -15,20 +15,21 @@ use crate::follow::rules::Rule;
 
 #[derive(Debug)]
 pub(super) struct Wait {
-    /// The store's modify index of Patroni's leader key, or `None` if the key is missing. Without
-    /// the key there is no leader, and only the host that last had the VIP tries to get it back.
+    /// The modify index of Patroni's leader key in the store, or `None` if the key is missing. In
+    /// that case, this host is waiting to get back a VIP that it held last.
     index: Option<u64>,
     /// When the wait's first read was sent. `read_at` is when its latest read was sent.
     pub(super) began: Timestamp,
     read_at: Timestamp,
-    /// When this host sent the first consistent read since it began to wait for the VIP. If the old
-    /// leader hands over its lease, the new lease is backdated to this instant.
+    /// The send time of the first consistent read in this waiting period. If the old leader hands
+    /// over its lease, the lease is counted from this time.
     pub(super) confirmed: Option<Timestamp>,
     /// The period in which the leader key is known to have been unchanged. It ends when the last
     /// consistent read was sent.
     pub(super) key: Span,
-    /// Whether this host may resume its own expired lease without a full wait. It may if Patroni's
-    /// leader key has not changed since, because no other host can have led then.
+    /// Whether this host may renew its expired lease without waiting as a new leader would. True if
+    /// Patroni's leader key is unchanged since that lease, so no other host can have led in
+    /// between.
     pub(super) resumes: bool,
     patroni: Patroni,
     pub(super) request_id: u128,
@@ -65,9 +66,8 @@ enum Patroni {
 }
 
 impl Wait {
-    /// Starts the waiting period that a new leader must complete before it adds the VIP. The
-    /// arguments describe the read of Patroni's leader that starts the period, and `now` is when
-    /// its response arrived.
+    /// Starts the waiting period that a new leader must complete before it adds the VIP. It is
+    /// triggered by a check of who leads Patroni, whose response arrived at `now`.
     pub(super) fn new(
         params: &FollowerParams,
         now: Timestamp,

@@ -18,7 +18,7 @@ pub(super) struct Lapse {
 }
 
 impl Standby {
-    /// Returns the standby that a leader becomes when its lease runs out.
+    /// Creates the standby state for a host whose lease as leader has just expired.
     pub(crate) fn lapsed(core: &MachineContext, now: Timestamp, late: u32) -> Self {
         let lapse = Lapse {
             since: now,
@@ -31,11 +31,10 @@ impl Standby {
         }
     }
 
-    /// Returns when to send the next heartbeat, if this host's lease has expired and it is trying
-    /// to regain it. The heartbeats tell the standbys to hold off their takeover.
+    /// Returns when to send the next heartbeat while this host tries to regain its expired lease.
     ///
-    /// They stop after the configured `lock-delay`. Otherwise a host that cannot regain its lease
-    /// would keep the standbys from ever ending its session.
+    /// These heartbeats delay a takeover by the standbys. They stop after one `lock-delay`, so that
+    /// a host that cannot regain its lease does not block failover forever.
     pub(super) fn beat_deadline(
         &self,
         core: &MachineContext,

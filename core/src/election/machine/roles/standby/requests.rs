@@ -17,12 +17,12 @@ use crate::election::time::Timestamp;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Request {
     Confirmation,
-    /// Repairs a missing or overwritten trigger key. `index` is the overwritten key's index, or
-    /// `None` if the key is missing.
+    /// Recreates the lock after its key was deleted or overwritten. `index` is the key's modify
+    /// index, or `None` if it was deleted.
     ///
-    /// The key is written as an abandoned lock, so that every host waits for the lock-delay before
-    /// acquiring it. If the last leader's voter list still exists, its number is put back into the
-    /// lock.
+    /// The previous leader may still have the VIP, so the lock is marked as abandoned, which makes
+    /// every host wait before acquiring it. Its reference to the voter list is restored too, if
+    /// that list still exists.
     Mark {
         index: Option<u64>,
     },
@@ -31,11 +31,11 @@ pub(super) enum Request {
         index: u64,
         voters: VotersChange,
     },
-    /// Writes to a lock that our session already holds, so that this host may start a new lease.
-    /// The write removes the voter list.
+    /// Rewrites a lock that our session already holds, and deletes the voter list, before this host
+    /// starts a new lease.
     ///
-    /// A read would not be enough, because a standby's request to take the lock from us may be in
-    /// flight. The write changes the lock's index, which makes that request fail.
+    /// Another host may have a takeover request in flight. This write changes the lock's modify
+    /// index, so that request will fail. A read would not stop it.
     Reclaim {
         session: SessionId,
         index: u64,
@@ -49,9 +49,8 @@ pub(super) enum Request {
     },
     /// Marks an abandoned lock as released, so that other hosts can acquire it at once.
     ///
-    /// The sender is a host that cannot lead itself, but used to extend the last leader's lease. It
-    /// therefore knows when that lease has ended, whereas other hosts would have to wait much
-    /// longer.
+    /// This host sends it if it cannot lead, but knows that the previous leader's lease has ended.
+    /// Hosts that do not know this would otherwise wait much longer.
     Free {
         index: u64,
     },
@@ -162,9 +161,9 @@ impl Standby {
         self.in_flight = Some((sent, request));
     }
 
-    /// Returns whether `request`, due at `at`, may be sent, or must wait for a probe to show that
-    /// no other host still answers for the VIP. Returns `None` if the request needs no probe,
-    /// because it is not meant to make this host add the VIP.
+    /// Checks whether `request`, due at `at`, must wait for a network probe to show that no other
+    /// host has the VIP. Returns `None` for requests that never need a probe, such as those that
+    /// will not make this host add the VIP.
     fn clearance(
         &self,
         core: &MachineContext,
@@ -187,8 +186,8 @@ impl Standby {
         core.probes_for_old_holder() && !self.has_address(core)
     }
 
-    /// Returns whether the VIP has stayed on this host throughout a change of session or a restart.
-    /// There is then no need to probe whether another host has it.
+    /// Returns whether this host still has the VIP from before it lost its session or restarted. If
+    /// so, it need not probe the network for another holder.
     fn has_address(&self, core: &MachineContext) -> bool {
         let is_kept = self.adopted && !core.params.options.has_long_lifetime;
         core.sessionless.is_some() || is_kept && core.vip.is_held()
@@ -225,8 +224,8 @@ impl Standby {
         }
     }
 
-    /// Returns the next request for a lock that no session holds, with its due time and the reason
-    /// for that time.
+    /// Decides what to send to the store while nobody holds the lock. Returns when to send it, what
+    /// the delay is for, and the request.
     fn wanted_for_free_lock(
         &self,
         core: &MachineContext,
@@ -244,9 +243,9 @@ impl Standby {
             })
         };
         match lock {
-            // This host has lost its session, but still leads on its peers' promises not to take
-            // the lock. While they keep replying, it acquires the lock again without waiting, and
-            // keeps the same peers as its voters.
+            // This host is still the leader although its session has ended, because its peers have
+            // promised not to take the lock. As long as they renew those promises, reacquire the
+            // lock at once and keep the same voters.
             LockState::Abandoned {
                 index,
                 list: Some(number),
@@ -277,9 +276,9 @@ impl Standby {
                 let voters = core.voters_when_taken(false, true);
                 Some((at, DeadlineReason::Retry, acquire(index, voters)?))
             }
-            // A voter list exists in the store, but its number is missing from the lock's flags. So
-            // someone has overwritten the lock. Write the number back before starting to wait for
-            // the lock.
+            // The lock normally refers to the key that lists the leader's voters. That key exists,
+            // but the reference is gone, so someone has overwritten the lock. Restore the reference
+            // first.
             LockState::Abandoned {
                 index, list: None, ..
             } if core.has_lost_guard() => retry(Request::Mark {
@@ -292,12 +291,10 @@ impl Standby {
                     index: Some(*index),
                 })
             }
-            // Acquire the abandoned lock once the wait is over.
+            // Acquire the abandoned lock once the previous leader's lease must have ended.
             //
-            // Skip this if this host is configured with the wrong VIPs and was one of the last
-            // leader's voters. It then releases the lock for the correctly configured hosts (next
-            // arm). Without that release, those that were not voters would have to wait much
-            // longer.
+            // A host that is configured with the wrong VIPs should let others lead. If it is able
+            // to release the lock for them, it does that instead, in the next arm.
             LockState::Abandoned { index, list, value }
                 if can_hold && !(core.is_outvoted() && core.voters_of(*list).is_some()) =>
             {
@@ -308,10 +305,11 @@ impl Standby {
                 let voters = core.voters_when_taken(list.is_some(), false);
                 Some((at, DeadlineReason::WaitedOut, acquire(index, voters)?))
             }
-            // This host will not lead, but it was one of the last leader's voters, so it knows when
-            // that leader's lease ends. At that time, mark the lock as released, which spares hosts
-            // that were not voters a much longer wait. The VIP must be off this host first, because
-            // this host may itself be the last leader.
+            // Release the lock for other hosts once the previous leader's lease has ended. This
+            // host was one of that leader's voters, so it knows when that is; non-voters would have
+            // to wait much longer.
+            //
+            // The VIP must be off this host first, because it may itself be the previous leader.
             LockState::Abandoned { index, list, value }
                 if core.voters_of(*list).is_some() && core.vip.is_off() =>
             {

@@ -63,9 +63,8 @@ impl Standby {
                     self.not_before = now + self.backoff.next(&mut core.rng);
                 }
                 if matches!(request, Request::Mark { index: Some(_) }) {
-                    // The write that repairs an overwritten trigger key has failed, perhaps because
-                    // it expected a voter list that has since been deleted. Before retrying, give
-                    // the watch on the group's keys time to report such a deletion.
+                    // Repairing the overwritten lock has failed, possibly because our cached voter
+                    // list is out of date. Let the watch refresh it before retrying.
                     self.not_before = self.not_before.max(now + WATCH_INTERVAL);
                 }
                 None
@@ -73,9 +72,8 @@ impl Standby {
             Request::Acquire { index, voters, .. } => {
                 self.acquired(core, now, sent, index, voters, result)
             }
-            // Our session holds the lock, but this host may lead only after a write to the lock,
-            // and the store permanently refuses that write. Give up the session, so that other
-            // hosts can get the lock.
+            // The store permanently refuses a write that this host needs in order to lead. Give up
+            // our session, which holds the lock, so that another host can lead.
             Request::Reclaim { .. } if result.as_ref().is_err_and(Failure::is_final) => {
                 Some(Next::SessionGone)
             }
@@ -102,10 +100,11 @@ impl Standby {
             self.not_before = now + self.backoff.next(&mut core.rng);
             return None;
         };
-        // This host may lead only on a read that was sent after a probe found no other host with
-        // the VIP. `cleared` identifies such a read, A. A slow store may answer a later read, B,
-        // before A. B was also sent after the probe, so accept B in place of A. This requires that
-        // A is recent: after a suspend, A and its probe may be far older than A's timeout.
+        // Before leading, this host must probe that no other host has the VIP, and then read the
+        // lock. `cleared` identifies that read. If a later read is answered first, accept it
+        // instead, since it also followed the probe.
+        //
+        // The original read must be recent: after a system suspend, the probe may be outdated.
         let recent = now.before(CALL_TIMEOUT)..=sent.issued_at;
         let is_cleared = |confirmation: &Pending| {
             Some(confirmation.op) == self.cleared && recent.contains(&confirmation.issued_at)
@@ -144,10 +143,10 @@ impl Standby {
                 core.history.record_acquire(now, index, core.wait_basis());
             }
             if core.history.forgotten_until() > now + core.longest_wait() {
-                // The store was restored from a snapshot. A leader elected after that snapshot may
-                // still have a lease, and this host would have to wait unusually long for it to
-                // end. Other hosts may have a shorter wait, so give up the session to free the lock
-                // for them.
+                // The store was restored from a snapshot, and this host would have to wait
+                // unusually long for earlier leases to expire. Each host computes that wait from
+                // what it has seen, so another may be ready sooner. Give up the session to free the
+                // lock.
                 return Some(Next::SessionGone);
             }
             if now < core.history.forgotten_until() {
@@ -182,9 +181,8 @@ impl Standby {
                 self.wait_for_forgotten_leader(core);
                 return None;
             }
-            // The write that took the lock has normally deleted the voter list, so drop our copy of
-            // it. `Kept` is the exception: a leader has taken its own lock back with a new session.
-            // Its list stays in the store, even if its lease has expired meanwhile.
+            // Taking the lock deletes the voter list in the store, so drop our cached copy. With
+            // `Kept`, the write has left the list in place, so the copy is still valid.
             if !matches!(voters, VotersChange::Kept { .. }) {
                 core.voter_support.forget_lists();
             }
@@ -218,11 +216,11 @@ impl Standby {
         None
     }
 
-    /// Postpones leading after the store was restored from a snapshot, although our session holds
-    /// the lock. Another host, elected after the snapshot, may still have a lease.
+    /// Delays leading after the store was restored from a snapshot, because a leader that the store
+    /// has forgotten may still have a lease.
     ///
-    /// This host will lead as soon as the wait ends, so it must not extend that other host's lease
-    /// any further. It therefore stops vouching.
+    /// Also stops promising not to take the lock in replies to heartbeats. Such promises would
+    /// extend that leader's lease beyond the delay.
     fn wait_for_forgotten_leader(&mut self, core: &mut MachineContext) {
         core.vouching.refuse();
         self.view = View::Unknown;
@@ -230,15 +228,12 @@ impl Standby {
         (self.held, self.lapse) = (None, None);
     }
 
-    /// Handles a consistent read which shows that our session holds the lock. There are three
-    /// cases:
+    /// Handles a consistent read which shows that our session holds the lock. Normally this starts
+    /// a lease, and this host leads.
     ///
-    /// - Usually, the read starts a lease, and this host leads.
-    /// - If another host's takeover may be in flight, the read starts no lease. A host that is
-    ///   still leading after the loss of its previous session then continues on the lease that it
-    ///   has.
-    /// - Any other host in that situation must first write to the lock, which makes the takeover
-    ///   fail.
+    /// The read is not enough if another host may have a takeover request in flight. This host then
+    /// writes to the lock first, which makes that request fail. If it is still leading from its
+    /// previous session, it just continues on its existing lease.
     fn holds(
         &mut self,
         core: &mut MachineContext,
@@ -293,8 +288,8 @@ impl Standby {
             }
             let mut leading = Leading::new(Tenure::new(lease, taken_at));
             if lease.left(now) <= now.since(sent.issued_at) {
-                // The lease will expire before the next confirmation, unless the store responds
-                // faster next time.
+                // Count this response as late: if the store is as slow next time, the lease will
+                // expire before it can be renewed.
                 leading.late = self.late.saturating_add(1);
             }
             return Some(Next::Lead(leading));
