@@ -27,12 +27,11 @@ use crate::election::time::Timestamp;
 /// its lease to the next leader.
 const LINGER: Duration = Duration::from_secs(2);
 
-/// How many pings of the VIP in a row must go unanswered before this host may add the VIP, if some
-/// machine has answered earlier. One is not enough, because a single reply may be lost.
+/// How many consecutive pings of the VIP must go unanswered before this host may add it, once some
+/// machine has answered. One is not enough, because a reply may be lost.
 ///
-/// These pings take about 2 s, which must be less than the time that a new leader waits before it
-/// adds the VIP. Otherwise the other machine could drop the VIP briefly, wait as a new leader, and
-/// add it again just as this host does.
+/// The series takes about 2 s. It must be shorter than a new leader's waiting period, so that the
+/// other machine cannot get the VIP back before the series ends.
 const SILENT_PINGS: u8 = 8;
 
 #[derive(Debug)]
@@ -40,17 +39,16 @@ enum State {
     Standby,
     Waiting(Wait),
     Holding(Tenure),
-    /// This host has given up the VIP, but its lease has not expired yet. It no longer extends the
-    /// lease. If the next leader asks, this host passes the lease on, so that the next leader need
-    /// not wait for it to expire.
+    /// This host has given up the VIP and is letting its lease run out. Patroni's next leader can
+    /// ask for a handover, so that it need not wait for the lease to expire.
     Leaving(Lease),
 }
 
 #[derive(Debug)]
 struct Tenure {
     lease: Lease,
-    /// Whether the VIP should be up: this host leads, or there is no leader and this host is still
-    /// the primary.
+    /// Whether the VIP should be up. True if this host is Patroni's leader, or if Patroni has no
+    /// leader and the local PostgreSQL is still the primary.
     is_up: bool,
     /// The follower that has asked this host to hand over the VIP, if any. Cleared whenever a read
     /// shows that this host still leads.
@@ -72,8 +70,8 @@ pub struct Machine {
     failsafe_at: Option<Timestamp>,
     /// The send time and result of the newest read of who leads.
     seen: Option<(Timestamp, Seen)>,
-    /// Whether this host's lease has expired since the last read of who leads. False if the host
-    /// gave the lease up deliberately.
+    /// Whether this host's lease has expired since it last checked who Patroni's leader is. False
+    /// if it gave the lease up deliberately.
     has_run_out: bool,
     desired: DesiredVipState,
     /// Whether the kernel has reported the VIP as absent since the VIP's desired state last
@@ -90,8 +88,7 @@ pub struct Machine {
     /// The start time for the lease that this process would take over from the previous process.
     /// Set only while it waits for the kernel to report whether that process's VIP is still there.
     inherits_from: Option<Timestamp>,
-    /// The follower that is waiting for the lease which this host is giving up. `handed_to` is the
-    /// follower that received this host's previous lease.
+    /// The peer that has asked this host to hand over the VIP, and is waiting for the reply.
     requester: Option<Requester>,
     handed_to: Option<Requester>,
     last_request_id: u128,
@@ -106,8 +103,8 @@ pub struct Machine {
 }
 
 impl Machine {
-    /// Returns a follower in its initial state. `random` seeds its heartbeat stamps and request
-    /// ids, and must be impossible to guess.
+    /// Returns a follower in its initial state. `random` must be unguessable, because it seeds the
+    /// values that match replies to this process's heartbeats and requests.
     pub fn new(params: FollowerParams, abilities: Abilities, random: u128) -> Self {
         Self {
             params,
@@ -177,9 +174,8 @@ impl Machine {
         if let State::Holding(tenure) = &self.state {
             self.abilities.was_holder = tenure.is_up;
         }
-        // Decide whether to step down before the VIP's desired state is updated below. Stepping
-        // down then requests the VIP's removal in this same step, and the handover waits for the
-        // kernel to confirm that removal instead of trusting an older report.
+        // Step down before updating the VIP's desired state. Otherwise the handover below could
+        // rely on an outdated report that the VIP is absent, instead of waiting for its removal.
         self.step_down(now);
         if was_up && !self.is_up() {
             self.actions.push(Action::Notify);
@@ -197,10 +193,8 @@ impl Machine {
     }
 
     pub fn position(&self, now: Timestamp) -> Position {
-        // A daemon that was asked to stop keeps running until it has neither the VIP nor a lease.
-        // It can then report that in its last heartbeat. The other hosts may have promised this one
-        // not to take the VIP, and that report lets them take it without waiting for the promises
-        // to expire.
+        // Delay a shutdown until this host has neither the VIP nor a lease. Its last heartbeat can
+        // then tell the other hosts that they may take the VIP without waiting.
         let lingers = |at| now < at && !self.own(now).is_idle;
         match &self.state {
             _ if self.stops_at.is_some_and(|at| !lingers(at)) => Position::Stopped,
@@ -234,10 +228,9 @@ impl Machine {
         match event {
             Event::DeadlineReached => {}
             Event::Read { sent, seen } => {
-                // Record how long the read took, because a slow store is polled less often. While
-                // this host has a lease, record that only for successful consistent reads.
-                // Otherwise the timeouts during a raft election would slow the polling down, and
-                // the lease would not be extended promptly when the store is back.
+                // Measure the read, so that a slow store is polled less often. While holding a
+                // lease, measure only successful consistent reads: timeouts during a brief outage
+                // would slow the polling just when the lease needs renewing.
                 let is_measure =
                     self.lease().is_none() || seen.is_some() && !self.is_stale_read(sent);
                 let took = is_measure.then(|| now.since(sent));
@@ -264,10 +257,9 @@ impl Machine {
                 if let Some(peer) = self.peers.all.get_mut(&id) {
                     peer.record_patroni(&self.params, now, sent, answer);
                 }
-                // Another member's Patroni may say that it leads while this host, unable to read
-                // the store, is extending its lease based only on its peers' responses. Drop the
-                // lease at once in that case. The daemon on that member may not know about this
-                // host, and would then wait only one lock-delay before it adds the VIP.
+                // Drop the lease at once if another member's Patroni claims to lead and only peers,
+                // not the store, have been extending our lease. That member may not know about this
+                // host, and would then add the VIP after just one lock-delay.
                 if answer.is_some_and(|answer| answer.confirms_leader())
                     && self.relies_on_promises()
                     && self.params.keeps(Rule::OtherLeaderEndsPromises)
@@ -294,9 +286,8 @@ impl Machine {
             }
             Event::Fence(works) => self.has_fence = works,
             Event::GiveUp => {
-                // A host with a lease gets this event for only one reason: another host has
-                // answered a ping of the VIP. So the series of unanswered pings starts again from
-                // zero.
+                // While this host has a lease, `GiveUp` means that another host has answered a ping
+                // of the VIP. So restart the count of unanswered pings.
                 if self.lease().is_some() {
                     self.silent_pings = 0;
                 }
@@ -330,9 +321,8 @@ impl Machine {
                 });
                 self.abilities.was_holder = false;
                 self.leave();
-                // On shutdown, the daemon normally keeps running briefly, so that the next leader
-                // can ask for its lease. Skip that if Patroni has not chosen another leader,
-                // because no host would ask.
+                // Unless Patroni is changing its leader, no other host will ask for a handover of
+                // the VIP. So drop our lease instead of delaying the shutdown for one.
                 if matches!(self.seen(), Some(Seen::Own { .. }) | None) {
                     self.state = State::Standby;
                 }
@@ -345,10 +335,8 @@ impl Machine {
             if self.seen() != Some(&seen) {
                 self.requests.hurry();
             }
-            // This read was not linearizable, so it may show an old state, and must not grant or
-            // extend a lease. It has two safe uses. If it shows another leader, this host gives up
-            // the VIP. If it shows this host as a new leader, it can start or continue the wait
-            // before adding the VIP.
+            // This read may be stale, so it must not grant or extend a lease. It is still safe to
+            // give up the VIP because of it, or to count it towards a new leader's waiting period.
             let may_wait = self.params.is_managed && self.lease().is_none() && !self.inherits;
             match seen {
                 Seen::Other(_) => {}
@@ -382,9 +370,8 @@ impl Machine {
                 self.extend_lease(now, sent);
             }
             (Seen::Own { index }, _) => self.wait_with(now, read, Some(*index)),
-            // The leader key is missing, but the lease can still be extended. Without that key,
-            // another host may take the VIP only after this host has reported that it no longer
-            // holds it.
+            // Extending the lease is safe although Patroni has no leader. In that state, no other
+            // host adds the VIP until this host reports that it has given it up.
             (Seen::Vacant, State::Holding(_)) => self.extend_lease(now, sent),
             (Seen::Vacant, _)
                 if self.params.is_managed && (self.inherits || self.abilities.was_holder) =>
@@ -434,24 +421,22 @@ impl Machine {
         self.state = State::Waiting(wait);
     }
 
-    /// Returns the instant from which the new lease counts if the wait is over, and `None`
-    /// otherwise.
+    /// Returns the start time for this host's new lease, or `None` unless it has finished waiting
+    /// to add the VIP.
     fn wait_is_over(&self) -> Option<Timestamp> {
         let State::Waiting(wait) = &self.state else {
             return None;
         };
         if wait.resumes {
-            // This host's lease has expired, but Patroni's leader key is unchanged, so the host may
-            // resume without the full wait. One consistent read is not enough for that. While that
-            // read was in flight, this host may have told its peers that it has no lease, and they
-            // may act on that. So require a second read, sent after the first has returned.
+            // Resuming an expired lease takes two reads, the second sent after the first has
+            // returned. During the first, this host may still have told its peers that it has no
+            // lease, and they may have acted on that.
             return (wait.key.from <= wait.key.to).then_some(wait.key.to);
         }
         let free_at = self.peers.free_at(wait.span()?, wait.has_key())?;
-        // Choose the start of the new lease. If Patroni's leader key exists, use the last
-        // consistent read of that key. If the key is missing, reads prove nothing, because another
-        // host may have led between two of them. Then use the instant at which all other hosts are
-        // known to have had no lease.
+        // Start the lease at the last consistent read of Patroni's leader key. If the key is
+        // missing, another host may have led unnoticed between two reads. In that case, start it
+        // when all other hosts were last known to have no lease.
         Some(if wait.has_key() { wait.key.to } else { free_at })
     }
 
@@ -476,8 +461,9 @@ impl Machine {
 
     fn record_own_patroni(&mut self, now: Timestamp, sent: Timestamp, answer: Option<Answer>) {
         let is_vacant = self.seen() == Some(&Seen::Vacant);
-        // If a paused Patroni does not respond, keep the previous role: Patroni may have been
-        // stopped while its PostgreSQL keeps running.
+        // In Patroni's maintenance mode (`patronictl pause`), Patroni can be stopped while
+        // PostgreSQL keeps running. So if it does not respond in that mode, assume that
+        // PostgreSQL's role is unchanged.
         let is_primary = |was| answer.map_or(self.is_paused && was, |answer| answer.is_primary);
         match &mut self.state {
             State::Waiting(wait) if wait.has_key() || is_primary(true) => {
@@ -513,7 +499,8 @@ impl Machine {
 
     fn handle_handover_request(&mut self, requester: Requester) {
         match &mut self.state {
-            // This follower already got the lease, but the reply may have been lost, so repeat it.
+            // The requester is asking again for a handover that was already granted. Our reply was
+            // probably lost, so resend it.
             _ if self.handed_to == Some(requester) => self.actions.push(Action::Give(requester)),
             State::Holding(tenure) => {
                 tenure.requester = Some(requester);
@@ -553,9 +540,9 @@ impl Machine {
     fn extend_lease(&mut self, now: Timestamp, sent: Timestamp) {
         let lease = self.lease_from(now, sent);
         if let State::Holding(tenure) = &mut self.state {
-            // Replace the lease even if the new one ends earlier, as when a 1 s lease follows one
-            // of full length. That costs little time with the VIP: under a full-length lease, the
-            // VIP's lifetime in the kernel runs out seconds before the lease does anyway.
+            // Always use the newer lease, even if it ends earlier, as when a 1 s lease replaces a
+            // long one. Little is lost, because the kernel removes the VIP seconds before a long
+            // lease ends anyway.
             if lease.confirmed_at() > tenure.lease.confirmed_at() && lease.is_live(now) {
                 tenure.lease = lease;
             }
@@ -591,12 +578,12 @@ impl Machine {
     }
 
     fn step_down(&mut self, now: Timestamp) {
-        // If another follower has asked for the VIP, give it up when this host no longer needs it,
-        // or when the local Patroni is the only source of who leads and does not respond. A stopped
-        // Patroni would never report the new leader.
+        // Grant a peer's request for the VIP if this host no longer needs it. Also grant it if we
+        // learn the leader only from the local Patroni and that has stopped responding, since we
+        // would never hear of a new leader.
         //
-        // Do not give it up just because the store is unreachable. The request may be outdated, and
-        // the VIP would then be down until the store is back.
+        // An unreachable store is not reason enough. The request may be outdated, and the VIP would
+        // then be down until the store is back.
         let is_patroni_silent = self.params.source == Source::Patroni && self.late_at() <= now;
         if let State::Holding(tenure) = &self.state
             && tenure.requester.is_some()
@@ -666,9 +653,9 @@ impl Machine {
         }
     }
 
-    /// Returns whether the lease was last extended without a read of who leads. That happens when
-    /// all other members have promised not to take the VIP, or their Patronis have responded 503
-    /// ("not the leader").
+    /// Returns whether the lease was last extended by the other members' responses, rather than by
+    /// a read of Patroni's leader. They can extend it by all promising not to take the VIP, or by
+    /// all denying that they lead.
     fn relies_on_promises(&self) -> bool {
         let read_at = self.seen.as_ref().map(|(sent, _)| *sent);
         read_at < self.lease().map(Lease::confirmed_at)

@@ -38,9 +38,8 @@ struct Version {
 }
 
 impl Version {
-    /// The version that stands for a deleted key. Both indexes are the maximum, so it is newer than
-    /// every real version. If a state from before the deletion reappears, it therefore counts as
-    /// old.
+    /// The version recorded when the key is deleted. It is newer than every real version, so that a
+    /// restored copy of the deleted key is recognised as old.
     const GONE: Self = Self {
         created: u64::MAX,
         changed: u64::MAX,
@@ -66,15 +65,14 @@ pub(crate) struct History {
     /// The last detected restore of the store, until a later state of the key ends the wait for the
     /// leader that the store has forgotten.
     restored: Option<Restored>,
-    /// The number of the voter list that the lock referred to right after the store was restored
-    /// from a snapshot. That list may be outdated.
+    /// The ID of the lock's voter list as found right after the store was restored from a snapshot.
+    /// That list may be outdated.
     restored_list: Option<ListNumber>,
     /// The number of the voter list that the lock's flags refer to, in the newest state seen.
     guarded_by: Option<ListNumber>,
     /// The highest index of any read of the group, and the voter list that this read has shown.
     newest_list: (u64, Option<ListNumber>),
-    /// The number of the voter list that the lock referred to when a leader was last seen holding
-    /// it.
+    /// The ID of the last observed leader's voter list (the peers that extend its lease).
     held_under: Option<ListNumber>,
     /// The lock's index when a leader was last seen holding it.
     held_at: u64,
@@ -84,8 +82,8 @@ pub(crate) struct History {
     sessions: VecDeque<SessionId>,
     /// The last state in which the key was recognised as a lock. `None` if it never was.
     lock: Option<SeenLock>,
-    /// The session that was last seen holding the trigger key while the key lacked its lock flag.
-    /// The flag is lost when another program overwrites the key.
+    /// The session that was last seen holding the lock's key after another program had overwritten
+    /// that key.
     overwritten: Option<SessionId>,
     /// The index at which another host was last seen to hold the lock.
     led_elsewhere_at: u64,
@@ -114,7 +112,7 @@ pub(crate) struct WaitBasis {
     pub(crate) vouched_at: Option<Timestamp>,
 }
 
-/// How a state of the key relates to those seen before.
+/// Whether an observed state of the lock's key is newer or older than those seen before.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Sighting {
     /// The state is already known or outdated, and was not recorded.
@@ -124,27 +122,25 @@ pub(crate) enum Sighting {
     Restored,
 }
 
-/// The capacity of each list in `History`: key incarnations, lock states, voter lists and sessions.
-/// If the store is restored to a snapshot from before the oldest remembered entry, the failover can
-/// be slower.
+/// The maximum number of entries in each of `History`'s queues. Failover can be slower after
+/// restoring a snapshot that is older than all of those entries.
 const REMEMBERED: usize = 16;
 
 /// A detected restore: the store shows an older state of the key again.
 #[derive(Debug)]
 struct Restored {
-    /// A state of the key with an index above this one must have been written after the restore.
-    ///
-    /// On Consul, indexes keep rising across a restore, so this is the key's highest index that
-    /// this host has seen. etcd reuses indexes, so there it is the index of the read that revealed
+    /// The store index that separates old writes from new ones: any higher index was written after
     /// the restore.
+    ///
+    /// Consul's indexes keep rising across a restore, so the highest index seen before it is used.
+    /// etcd reuses indexes, so the index of the read that revealed the restore is used.
     index: u64,
     /// Until when a leader that was elected after the snapshot may still have a lease.
     until: Timestamp,
     /// When this host detected the restore.
     since: Timestamp,
-    /// Whether this host must wait much longer than a lock-delay. That is so if a leader elected
-    /// after the snapshot had voters, and this host was not among them. Those peers may still be
-    /// extending that leader's lease without this host's knowledge.
+    /// Whether the leader from before the restore may have its lease extended by peers without this
+    /// host's knowledge. This host must then wait much longer than a lock-delay.
     is_unlisted: bool,
 }
 
@@ -182,9 +178,8 @@ impl History {
         };
         self.newest = Some((Version::GONE, known));
         self.switchover_target.take_if(|_| self.has_trace);
-        // If the key reappears, it was either created anew or restored from a snapshot. On etcd, no
-        // creation index tells these cases apart. So remember the index at which the key was
-        // missing: only a key with a higher index is new.
+        // On etcd, remember the index at which the key was missing. If the key reappears with a
+        // higher index, it is new; otherwise it was restored from a snapshot.
         if last.created == REUSES_INDEXES {
             let changed = index;
             self.remember_version(Version { changed, ..last });
@@ -202,9 +197,8 @@ impl History {
         }
     }
 
-    /// Returns whether the key is held by a different session than before, and also lacks the flag
-    /// that marks it as a lock. That suggests that a restore of Consul has brought back an old
-    /// session. The change of holder is then the only evidence of the restore.
+    /// Returns whether a Consul restore seems to have revived an old session: the key has a new
+    /// holder, but lacks the flag that every host sets when it takes the lock.
     fn is_brought_back(&self, state: &LockState) -> bool {
         let before = self.lock.as_ref().and_then(|lock| lock.holder.as_ref());
         let is_other = |by| before.is_some_and(|before| before != by);
@@ -226,7 +220,7 @@ impl History {
         }
     }
 
-    /// Records the holder, the voter list and the other details of the key's newest state.
+    /// Records who holds the lock and which voter list it uses, according to `read`.
     fn record_state(&mut self, read: &LockRead) {
         let state = &read.state;
         if read.created == REUSES_INDEXES {
@@ -239,9 +233,8 @@ impl History {
             self.led_elsewhere_at = *index;
         }
         match state {
-            // Another program has overwritten the key, which erases its flags: the lock marker and
-            // the reference to the list of voters. The session still holds the key, so its leader
-            // continues.
+            // Another program has overwritten the key and erased its flags. That does not release
+            // the lock, so the same host still leads.
             LockState::Held {
                 by,
                 is_marked: false,
@@ -262,10 +255,9 @@ impl History {
             }
             LockState::Abandoned { list, value, .. } => {
                 self.guarded_by = *list;
-                // The value `(vacant)` means that a host has repaired the key after it was deleted
-                // or overwritten. The repair links the lock to whichever voter list is in the
-                // store. That need not be the list that the last leader used, so treat the leader's
-                // list as unknown.
+                // `(vacant)` means that a host has recreated the lock after it was deleted or
+                // overwritten. It may not refer to the last leader's voter list, so treat that list
+                // as unknown.
                 self.held_under.take_if(|_| value == VACANT);
                 self.lock = Some(SeenLock { holder: None });
             }
@@ -301,10 +293,8 @@ impl History {
 
     /// Returns the session that holds the lock, if any.
     ///
-    /// A flag on the key normally identifies it as a lock, but a plain write by another program
-    /// erases that flag. A host that starts after such a write has never seen the flag. It still
-    /// accepts the key as a lock if the session that holds it belongs to one of the group's
-    /// candidates.
+    /// A key that another program has overwritten no longer looks like a lock. It is still accepted
+    /// as one if the session that holds it belongs to a candidate in this group.
     pub(crate) fn recognise_lock(&mut self, group: &Group) -> Option<SessionId> {
         let holder = self.overwritten.as_ref();
         if self.lock.is_none()
@@ -316,11 +306,10 @@ impl History {
         self.lock.as_ref()?.holder.clone()
     }
 
-    /// Updates the history after a read of the group's keys.
+    /// Updates the history from a read of the group's keys.
     ///
-    /// If the group has never had a leader, remembers which host a switchover request names as the
-    /// first one. Also remembers `list_with_us`, the number of the current voter list if this host
-    /// is on it.
+    /// If the group has never had a leader, remembers the target of any pending switchover.
+    /// `list_with_us` is the ID of the current voter list, if this host is on it.
     pub(crate) fn record_group(&mut self, group: &Group, list_with_us: Option<ListNumber>) {
         if !self.has_trace
             && let Some(request) = group.request()
@@ -336,25 +325,22 @@ impl History {
         self.restored.is_some()
     }
 
-    /// Returns whether a restore has brought this voter list back.
+    /// Returns whether `list` came from a restored snapshot of the store, and so may be outdated.
     pub(crate) fn is_restored_list(&self, list: ListNumber) -> bool {
         self.restored_list == Some(list)
     }
 
-    /// Returns whether `list` is the voter list that was in effect when this host last saw a leader
-    /// hold the lock. If not, `list` may come from a restored snapshot, and the leader may have had
-    /// other voters.
+    /// Returns whether `list` is the voter list of the last leader that this host saw. Any other
+    /// list may be an outdated one from a restored snapshot.
     pub(crate) fn was_held_under(&self, list: Option<ListNumber>) -> bool {
         list.is_some() && self.held_under == list
     }
 
-    /// Returns whether standbys may take the lock directly from `leader` (the fast takeover), or
-    /// have already done so. This host must then not end the leader's session, which would only
-    /// delay them.
+    /// Returns whether standbys may take the lock directly from `leader`, or have already done so.
+    /// Ending the leader's session would then only delay them.
     ///
-    /// A flag in the leader's voter list says whether the fast takeover is permitted. If the list
-    /// is gone, this function assumes that it was. A takeover deletes the list, and this host may
-    /// see that deletion before it sees the lock's new holder.
+    /// The leader permits such a takeover in its voter list. A missing list also gives `true`,
+    /// because the takeover itself deletes the list.
     pub(crate) fn is_for_voters_to_take(&self, leader: &SessionId, group: &Group) -> bool {
         let (lock, held_under) = (&self.lock, self.held_under);
         let list = group.voters().map(|read| &read.voters);
@@ -365,11 +351,10 @@ impl History {
                 .is_some_and(|lock| lock.holder.as_ref() != Some(leader))
     }
 
-    /// Returns whether this host was not among the last leader's voters, according to the voter
-    /// list that was in effect when the leader was last seen.
+    /// Returns whether the last observed leader had voters, and this host was not one of them.
     ///
-    /// Returns `false` if a newer list has been written since. `list_index` is the index at which
-    /// the store's current list was written.
+    /// Returns `false` if the voters have changed since. `list_index` is the modify index of the
+    /// current voter list.
     pub(crate) fn was_led_without_us(&self, list_index: Option<u64>) -> bool {
         let is_replaced = list_index > Some(self.held_at);
         !is_replaced && self.held_under.is_some_and(|list| !self.was_voter_on(list))
@@ -389,15 +374,14 @@ impl History {
         self.has_trace
     }
 
-    /// Returns whether an operator has chosen this group's first leader with a switchover request,
-    /// and no host but the chosen one has led so far.
+    /// Returns whether an operator has picked a host to be the new group's initial leader, and no
+    /// other host has led yet.
     pub(crate) const fn has_only_target_led(&self) -> bool {
         self.switchover_target.is_some()
     }
 
-    /// Forgets which host an operator has chosen as the group's first leader. That host loses its
-    /// special right to reset the lock to `(vacant)`, meaning "never had a leader", if it finds the
-    /// VIP in use elsewhere.
+    /// Forgets which host an operator picked as the new group's initial leader. From now on, the
+    /// lock can no longer be reset to "never had a leader" on that host's behalf.
     pub(crate) fn forget_switchover_target(&mut self) {
         self.switchover_target = None;
     }
@@ -477,14 +461,15 @@ impl History {
         if shown == newest {
             return false;
         }
-        // A second restore may move forward in time, to a state that the first restore had undone.
+        // This exact state was seen before, so it comes from a snapshot. Indexes alone could miss
+        // that if the store has been restored twice.
         if self.states.contains(&read.state) {
             return true;
         }
         let of_this_key = |seen: &&Version| seen.created == shown.created;
         match self.highest.iter().find(of_this_key) {
-            // The creation index belongs to an earlier key of the same name, which has since been
-            // deleted or replaced. Only a restore can bring such a key back.
+            // This is a previous key of the same name, from before it was deleted and recreated.
+            // Only a restore can bring it back.
             Some(_) if shown.created != newest.created && shown.created != REUSES_INDEXES => true,
             Some(seen) => shown.changed <= seen.changed,
             None => {
@@ -495,28 +480,25 @@ impl History {
         }
     }
 
-    /// Starts waiting after the store was restored from a snapshot. A leader that was elected after
-    /// the snapshot may still have the VIP, so the wait must outlast its lease.
+    /// Starts a delay after the store was restored from a snapshot. A leader elected after the
+    /// snapshot may still have the VIP, so the delay must outlast its lease.
     ///
-    /// `index` marks the restore: a state of the key with a higher index was written afterwards,
-    /// and can show that a host has taken the lock since.
+    /// Any store index above `index` was written after the restore.
     fn wait_for_forgotten_leader(&mut self, now: Timestamp, index: u64, basis: WaitBasis) {
         let mut wait = basis.longest_wait;
         if basis.lacks_lock_delay {
-            // This host has seen a leader, but did not learn its lock-delay in time. The restored
-            // store no longer has that leader's session, so assume the longest possible lock-delay.
+            // The previous leader's lock-delay is unknown, and the restore has erased the session
+            // that recorded it. Assume the maximum.
             wait = wait.max(MAX_LOCK_DELAY + WAIT_EXTRA);
         }
-        // Find the voter list that the leader was using before the restore. Normally the lock
-        // referred to it. If not, fall back to the last list that was read from the store. The
-        // leader may still rely on that one: its repair of an overwritten key drops the reference,
-        // but it only notices that at its next read of the lock.
+        // Find the voter list that the leader used before the restore. If the lock refers to none,
+        // use the last list read from the store: a leader can go on using its list briefly after
+        // the lock has lost the reference.
         let (_, unguarded) = core::mem::take(&mut self.newest_list);
         let list = self.guarded_by.or(unguarded);
-        // The voters of the leader from before the restore may still be extending its lease. If
-        // this host was not one of them, it must wait much longer. Check two voter lists: `list`,
-        // and the one in effect when a leader was last seen. The reason is that `list` may itself
-        // come from an earlier restore that this host did not notice.
+        // Wait much longer if this host was not one of the previous leader's voters, because they
+        // may still be extending its lease. `list` could be outdated by a restore that went
+        // unnoticed, so also check the list of the last observed leader.
         let is_unlisted = list.is_some_and(|list| !self.was_voter_on(list))
             || self.was_led_without_us(basis.list_index);
         if is_unlisted {
@@ -577,12 +559,10 @@ impl History {
         }
     }
 
-    /// Returns the end of the wait after a restore from a snapshot, or zero if there is no such
-    /// wait.
+    /// Returns the time until which this host must not lead, acquire the lock or free it, because
+    /// the store was restored from a snapshot. Returns zero if there is no such restriction.
     ///
-    /// A leader that was elected after the snapshot may have a lease until then. Meanwhile, this
-    /// host must not acquire or free the lock. It must not lead either, even if its session holds
-    /// the lock.
+    /// The restore may have erased the record of a leader that still has the VIP.
     pub(crate) fn forgotten_until(&self) -> Timestamp {
         let restored = self.restored.as_ref();
         restored.map_or(Timestamp::ZERO, |restored| restored.until)
