@@ -117,9 +117,11 @@ impl Groups {
         }
         self.publish();
         prepared?;
-        // Start the groups only after all are prepared, so that they can batch their requests. With
-        // many groups, the first gets a head start to create a session for all. Skip that delay if
-        // any group is resuming the previous process's session, because it may still hold its VIP.
+        // Start the groups only after all are prepared, so that they can batch their requests.
+        //
+        // With many groups, start one before the others, so that it creates the session that they
+        // will share. But start all at once if a group is resuming the previous process's session:
+        // that group may still hold its VIP, and must not wait.
         let is_adopting = new.iter().any(GroupSupervisor::is_adopting);
         let mut new = new.into_iter();
         if self.common.pacing().staggers_start

@@ -153,8 +153,8 @@ impl HostLocks {
         held.ok().filter(|_| self.is_free(address))
     }
 
-    /// Takes the host-wide lock on taking part in the group's election under this host's name.
-    /// Fails if another process holds it.
+    /// Takes a lock that stops other processes on this machine from joining the group's election
+    /// with the same host name. Fails if another process already holds the lock.
     pub(super) async fn lock_candidate(
         self: &Arc<Self>,
         group: &Group,
@@ -185,8 +185,8 @@ impl HostLocks {
         let (Ok(path), Ok(about)) = (directory.canonicalize(), directory.metadata()) else {
             return Ok(None);
         };
-        // Make the lock specific to the host name under which this process runs. Two processes that
-        // act as different hosts may legitimately share a directory.
+        // Include the configured host name (`trigger_value`) in the lock's name, so that daemons
+        // with different host names can share one configuration directory.
         let host = match config.groups.first() {
             Some(group) => names::participant(&group.trigger_value, &config.access.endpoints),
             None => runtime.path().display().to_string(),
@@ -238,8 +238,9 @@ impl Drop for HostLockGuard {
 
 /// Describes the daemon on this host that manages `vip`, if there is one. Takes no lock.
 ///
-/// Never call this in a process that holds `HostLocks`: it closes the namespace file, which
-/// releases all of the process's locks on it.
+/// Never call this in a process that holds `HostLocks`. Those are POSIX locks on the network
+/// namespace file, which this function opens and closes. Closing a file releases all of a process's
+/// POSIX locks on it.
 pub(crate) async fn claimed_by(vip: &Vip) -> Option<String> {
     let name = names::vip(vip.address, &vip.interface);
     let start = range_start(&name);

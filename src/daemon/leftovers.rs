@@ -54,9 +54,9 @@ async fn unmute(
         }
         tick(LOCAL_CHECK_INTERVAL).await;
         for &address in &left {
-            // Check that the VIP is on no interface both before and after locking it. Without the
-            // first check, our lock could block the start of a daemon that is about to adopt the
-            // VIP.
+            // Check that the VIP is on no interface, take its host-wide file lock, and check again.
+            // If the VIP is still assigned, a starting daemon may need that lock to adopt it, so we
+            // must not take the lock even briefly.
             if is_gone(&kernel, address).await
                 && let Some(_reserved) = reservations.take(&[address])
                 && let Some(_locked) = locks.take_free(address).await

@@ -46,8 +46,8 @@ impl OwnFiles {
     }
 
     pub(super) fn publish(&self, active: &Config) {
-        // A process with more than 100 groups writes no host reports, so it need not collect the
-        // settings.
+        // Collect each group's settings for the report that this host writes to the store. With
+        // more than 100 groups, `pause` is `None` and no report is written.
         let groups = active.groups.iter().filter(|_| self.pause.is_some());
         let settings = groups.map(|group| (group.name().to_owned(), Settings::of(active, group)));
         self.registry.update_checks(|checks| {
@@ -98,10 +98,12 @@ impl OwnFiles {
                 (risk, drift::unread_files(&config), is_edited)
             }
             Err(error) => {
-                // The files may be fine, and only unreadable because this process has dropped its
-                // privileges. So report the error only if an earlier reread succeeded, which rules
-                // that out. Always report two files with the same trigger key or VIP: a second
-                // daemon with a copied file may be enabled before our first reread.
+                // A failed read does not prove that the config files are broken: this process may
+                // have lost access to them when it dropped its privileges. So report errors only if
+                // it has reread the files successfully before.
+                //
+                // The exception is two files with the same trigger key or VIP. Always report that,
+                // because someone may copy a file for a second daemon before our first reread.
                 let is_definite =
                     |problems: &&Problems| self.has_read || problems.repeated_file().is_some();
                 let problems = error.downcast_ref::<Problems>().filter(is_definite);
@@ -127,7 +129,8 @@ struct Edit {
 }
 
 impl Edit {
-    /// Returns the edited file if the contents `now` differ from the active ones. May block.
+    /// Compares the config files in use (`active`) with their latest contents (`now`), and returns
+    /// the file that has been edited, if any. May block.
     fn between(active: &Texts, now: &Texts) -> Option<Self> {
         let file = active.edited(now)?;
         // Use ctime, because a copied file may keep its old mtime. For a deleted file, use the

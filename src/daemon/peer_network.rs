@@ -274,11 +274,11 @@ impl OwnContact {
         true
     }
 
-    /// Returns the destinations whose routes supply the source address that this host publishes as
-    /// its own. They are the store's addresses and, on a witness (which never leads), the VIPs.
+    /// Returns the destinations to look up in the routing table to find this host's own IP address,
+    /// which is the source address of such a route.
     ///
-    /// A witness may have only a local Consul agent and no default route, but it always has a route
-    /// to the hosts that hold the VIP.
+    /// They are the store's addresses. A witness (a host that never leads) adds the VIPs, because
+    /// it may have only a local Consul agent and no default route.
     fn towards(&self) -> Vec<IpAddr> {
         let mut towards = self.store_addresses.clone();
         if self.is_witness {
@@ -390,8 +390,8 @@ pub(super) struct GroupPeers {
 }
 
 impl GroupPeers {
-    /// Returns the hosts that receive this group's heartbeats while it leads. The list stays up to
-    /// date.
+    /// Returns a live list of the peers to which this host sends heartbeats while it is the group's
+    /// leader.
     pub(super) fn audience(&self) -> Listeners {
         self.inbox.listeners()
     }
@@ -463,9 +463,8 @@ impl Peers for GroupPeers {
 
     fn follow_address(&mut self, leader: Option<&SessionId>) {
         if let Some(answers) = &self.answers {
-            // A witness (a host that never leads) probes the VIP only while the leader is unknown.
-            // Otherwise the standbys take turns probing it; a witness has no turn, and its result
-            // would be ignored.
+            // While the leader is known, the standbys take turns probing the VIP. A witness (a host
+            // that never leads) gets no turn, so it probes only while the leader is unknown.
             let is_probed =
                 |leader: &&SessionId| !self.own.is_witness || leader.as_str() == UNKNOWN_LEADER;
             answers.follow(leader.filter(is_probed));
@@ -502,10 +501,12 @@ impl Peers for GroupPeers {
             };
             match found {
                 Some(peer::Neighbours::Others(_) | peer::Neighbours::LeaderHost) => found,
-                // No machine has answered our probes, so this host may be cut off. A store on
-                // another machine proves otherwise, if we reach it through the same interface. Its
-                // last response may be old, but that is safe: before this host ends the leader's
-                // session, it needs a store response from after the heartbeats stopped.
+                // No machine has answered our probes, so this host may be cut off from the network.
+                // Count it as connected anyway if a remote store has responded through the same
+                // interface.
+                //
+                // An old response is good enough here. To end the leader's session, this host
+                // separately needs a store response from after the leader's heartbeats stopped.
                 Some(peer::Neighbours::NoReplies | peer::Neighbours::Alone) | None => {
                     let store = own.store.answered_from();
                     store

@@ -68,12 +68,12 @@ pub(super) struct GroupPlan {
     /// The options of the election's state machine. This host's contact address and health are
     /// filled in when the group starts.
     pub(super) options: Options,
-    /// The Consul health check that this daemon polls for the group. `None` if the check is
-    /// monitored as part of the whole host's health instead.
+    /// The Consul health check to poll for this group. `None` if the daemon monitors the check for
+    /// the whole host instead.
     ///
-    /// Consul already ends the group's session when this check turns critical, but polling covers
-    /// two more cases. The state `warning` does not end a session. And a leader can keep the VIP
-    /// without a session, while its peers extend its lease.
+    /// Consul ends a session when its check turns critical, but we cannot rely on that alone. The
+    /// state `warning` ends no session, and a leader whose peers extend its lease can keep the VIP
+    /// without a session.
     pub(super) polled_check: Option<GroupCheck>,
     /// The ID of the Consul check that is bound to the session, if any.
     bound_check: Option<String>,
@@ -199,11 +199,11 @@ fn addresses_id(group: &Group) -> Option<AddressesId> {
     (!sorted.is_empty()).then(|| AddressesId(checksum(&format!("{{{list}}}"))))
 }
 
-/// Returns a fingerprint of the settings that a session is created with, as text.
+/// Returns a text fingerprint of the settings that a session is created with.
 ///
-/// After a restart, the new process resumes the old session only if it computes the same text.
-/// Otherwise the session's VIP is removed, or expires, during the old lock-delay. So the text must
-/// match that of the previous release byte for byte, or an upgrade causes a failover.
+/// A restarted daemon resumes its old session, and so keeps the VIP, only if the fingerprint is
+/// unchanged. The format must therefore stay the same in every release, byte for byte, or an
+/// upgrade causes a failover.
 pub(super) fn session_settings(config: &Config, group: &Group) -> String {
     let Session {
         ttl,
@@ -243,11 +243,11 @@ pub(crate) fn lease_params(config: &Config, group: &Group) -> LeaseParams {
     }
 }
 
-/// Returns the lease parameters of a group on a host without the nftables fence.
+/// Returns a group's lease parameters for a host that cannot block an expired VIP with nftables.
 ///
-/// On such a host, a dead daemon's VIP answers until the kernel expires it, so the lock-delay is
-/// raised to exceed the VIP's lifetime. [`session_settings`] still uses the configured lock-delay,
-/// so that the next process can resume the session.
+/// If the daemon dies on such a host, the VIP keeps answering until the kernel expires it. So the
+/// lock-delay is raised, to make the next leader wait longer than that. [`session_settings`]
+/// ignores this increase, so that a restarted daemon can still resume the session.
 pub(crate) fn unfenced_lease_params(config: &Config, group: &Group) -> LeaseParams {
     match config.relies_on_kernel_lease() {
         true => LeaseParams::managed(group.session.long_lock_delay(), group.session.ttl),

@@ -202,9 +202,8 @@ impl Probes for GroupProbes {
         let Some(answers) = &self.answers else { return };
         let mut report = LeaderReport::default();
         if snapshot.status.holder.is_none() {
-            // The lock holder is unknown, but that also happens briefly while a standby rereads the
-            // lock. In that case the probes still target the previous holder's session, so keep our
-            // data about that holder.
+            // A standby briefly does not know the leader whenever it rereads the lock. Keep the
+            // probe results for the previous leader as long as the probes still target its session.
             if lock(answers).leader().map(SessionId::as_str) != Some(UNKNOWN_LEADER) {
                 return;
             }

@@ -182,9 +182,9 @@ impl<A: Send + 'static> Reloading<A> {
         self.active_config = config;
         self.refused.send_replace(None);
         info!("the configuration was reloaded");
-        // If this host fails the new health check, wait until it has handed the VIP over before
-        // reporting success. The operator may load the same faulty check on the other host next.
-        // That host refuses the reload only if it already knows that it is the last healthy one.
+        // If this host fails the new health check, report success only after it has handed the VIP
+        // over. The operator may reload the other host next, with the same faulty check. By then,
+        // that host must know that it is the last healthy one, so that it refuses the reload.
         tokio::time::sleep(handover).await;
         Ok(failing)
     }
@@ -206,7 +206,8 @@ impl<A: Send + 'static> Reloading<A> {
     }
 }
 
-/// Reads the configuration and prepares its access to the store. Fails with one line for each problem.
+/// Rereads the configuration, and calls `prepare` to build the store connection settings from it.
+/// On failure, returns one message for each problem.
 fn read<A>(
     reread: &Reread,
     prepare: fn(&Config) -> Result<A, AccessError>,

@@ -17,8 +17,7 @@ use crate::status::registry::StatusRegistry;
 use crate::status::snapshot::Snapshot;
 use crate::vip::probe::Prober;
 
-/// Probes the new VIPs of each group whose new configuration keeps none of the VIPs that it now
-/// serves.
+/// Checks that the new VIPs are free, in each group where a reload would replace all current VIPs.
 ///
 /// # Errors
 ///
@@ -55,9 +54,9 @@ pub(super) async fn check(
         vips.retain(|vip| owner(vip).is_none_or(|before| before.name() == group.name()));
         dropped_vips(&snapshot.borrow(), group, new.has_machine_file)?;
         let occupant = *prober.occupants(&vips, true).await.first()?;
-        // Another machine has answered for a new VIP. It may be one of our own hosts, which became
-        // leader with the new VIP while we were probing. So call `dropped_vips` again with the
-        // latest status before refusing the reload.
+        // A new VIP is in use on another machine. That may be a host of this group, which became
+        // leader during our probes. The reload may then be harmless, so check against the latest
+        // status whether it would still drop any VIPs.
         let dropped = dropped_vips(&snapshot.borrow(), group, new.has_machine_file)?;
         Some(format!(
             "{} would drop {} for a VIP that is in use: {occupant}; fix the config file, or first \
@@ -71,12 +70,11 @@ pub(super) async fn check(
     refusals.is_empty().then_some(()).ok_or(refusals)
 }
 
-/// Returns the VIPs that the group serves now, if the new configuration `next` would drop all of
-/// them. `None` means that the reload need not check whether the new VIPs are free.
+/// Returns the group's current VIPs if the new configuration `next` drops all of them. The caller
+/// must then check that the new VIPs are free.
 ///
-/// Also returns `None` on a standby that has `machine-file` set. During a migration, the manual has
-/// the operator give such a standby the IP of a server that is still running. The standby then
-/// waits for that IP to become free.
+/// A standby with `machine-file` set is exempt, and gets `None`. During a migration, it is
+/// deliberately given the IP of a running server, and waits for that IP to become free.
 fn dropped_vips(snapshot: &Snapshot, next: &Group, has_machine_file: bool) -> Option<Vec<IpAddr>> {
     let served = snapshot.served_addresses();
     let keeps_one = next.vips.iter().any(|vip| served.contains(&vip.address));

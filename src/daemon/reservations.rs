@@ -22,7 +22,8 @@ pub(super) struct AddressReservations(Arc<watch::Sender<BTreeSet<IpAddr>>>);
 pub(super) struct AddressReservation {
     reservations: AddressReservations,
     addresses: Vec<IpAddr>,
-    /// The host-wide locks that exclude other processes. Empty if such locks are unavailable.
+    /// The file locks that stop other processes on this host from managing the same VIPs. Empty if
+    /// host-wide locking is unavailable.
     holds: Vec<HostLockGuard>,
 }
 

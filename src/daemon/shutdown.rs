@@ -87,9 +87,9 @@ impl Shutdown {
 
     /// Waits for pending kernel operations on the VIPs, before a forced exit.
     ///
-    /// Otherwise a VIP whose removal is still in progress would be left behind in the nftables
-    /// fence. The wait costs nothing, because a process cannot exit anyway while one of its threads
-    /// waits for a kernel lock.
+    /// Exiting in the middle of a VIP's removal would leave the VIP in our nftables rules. Waiting
+    /// adds no delay, because a process cannot exit while one of its threads is blocked in such an
+    /// operation.
     pub(super) async fn settle(&self) {
         if let Some(SharedKernel {
             runtime,

@@ -10,8 +10,9 @@ use tokio::time::{Instant, sleep_until, timeout};
 use super::common::HANDOVERS;
 use crate::systemd::{Notification, Systemd};
 
-/// At shutdown, how long this host waits for its standby groups to stop before it stops the groups
-/// that it leads. A standby group that takes longer is blocked on the store.
+/// At shutdown, a host first stops the groups in which it is a standby, and then those that it
+/// leads. This is the time limit for the first step, which takes longer only if the store is slow
+/// to respond.
 const STANDBY_STOP_WAIT: Duration = Duration::from_secs(1);
 
 /// How long a shutdown may go on without any group ending. After that the process exits anyway: the
@@ -24,11 +25,11 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 const STOP_TIMEOUT_PER_GROUP: Duration = Duration::from_millis(5);
 const MAX_STOP_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// How much more time the daemon requests from systemd while its shutdown is making progress. This
-/// is a minimum, and is requested at most once per `EXTENSION_INTERVAL`.
+/// The minimum extra time that the daemon asks systemd for during a slow shutdown. It asks only
+/// while making progress, and at most once per `EXTENSION_INTERVAL`.
 ///
-/// It equals `TimeoutStopSec=` in our units, and exceeds `MAX_STOP_TIMEOUT` to leave time for the
-/// hooks.
+/// The value equals `TimeoutStopSec=` in our units. It exceeds `MAX_STOP_TIMEOUT` to leave time for
+/// the hooks.
 const EXTENSION: Duration = Duration::from_secs(30);
 const EXTENSION_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -92,7 +93,8 @@ impl Stop {
         }
     }
 
-    /// Records that a group has ended, which restarts the shutdown timeout and extends systemd's.
+    /// Records that a group has stopped. Restarts the daemon's own shutdown timeout, and asks
+    /// systemd for more time to stop.
     pub(super) fn progress(&mut self, systemd: &Systemd) {
         self.progress_at = Instant::now();
         if self.progress_at >= self.extended_at + EXTENSION_INTERVAL {

@@ -35,9 +35,9 @@ const FIRST_PAUSE: Duration = Duration::from_secs(1);
 /// The maximum restart delay. The backoff is reset if a group has run for longer than this.
 const LONGEST_PAUSE: Duration = Duration::from_secs(60);
 
-/// How long a leader delays restarting its group after a configuration change, so that standbys
-/// with the same change restart first. If no standby is back by then, the leader waits for up to
-/// `STANDBYS_LATE` more, which a host with thousands of groups may need.
+/// How long a leader waits before restarting its group after a configuration change, so that the
+/// standbys can restart first. If none of them is back by then, it waits up to `STANDBYS_LATE`
+/// longer, because a standby with thousands of groups restarts slowly.
 const STANDBYS_FIRST: Duration = Duration::from_secs(2);
 const STANDBYS_LATE: Duration = Duration::from_secs(20);
 
@@ -93,8 +93,8 @@ impl GroupSupervisor {
     /// Sets up the group without starting it. Groups that start together are all set up before any
     /// of them runs.
     ///
-    /// If another process already runs the group, returns that error as `Ok(Some(error))`. Other
-    /// setup errors give `Ok(None)`, like success, and `run` retries the setup later.
+    /// Returns `Ok(Some(error))` if another process already runs the group. Returns `Ok(None)` on
+    /// success, and also after any other setup error, because `run` retries the setup.
     ///
     /// # Errors
     ///

@@ -63,8 +63,9 @@ impl WorkerThreads {
         let are_needed = config.pacing().has_worker_threads;
         let network =
             || RuntimeThread::start("network", runtime()?, privileges::drop_thread_capabilities);
-        // The VIP thread keeps its capabilities. Its one blocking thread closes packet sockets and,
-        // on old kernels, records the added VIPs on disk.
+        // The thread that manages the VIPs keeps its capabilities. Its tokio runtime has a blocking
+        // pool of one thread, which closes packet sockets and, on old kernels, records the added
+        // VIPs on disk.
         let addresses = || RuntimeThread::start("addresses", runtime_with(1)?, || ());
         Ok(Self {
             network: are_needed.then(network).transpose()?,
@@ -121,8 +122,7 @@ fn runtime_with(count: usize) -> io::Result<Runtime> {
         let (all, started) = (Arc::clone(&all), started.clone());
         runtime.spawn_blocking(move || {
             let _ = started.send(());
-            // Keep this thread busy. An idle thread would take the next job, and tokio would then
-            // not start a new one.
+            // Keep this thread busy, so that tokio has to start a new thread for the next job.
             all.wait();
         });
     }

@@ -16,7 +16,7 @@ use super::enrol::{CALL_TIMEOUT, ENROL_INTERVAL};
 use super::store::AdminClient;
 use crate::status::registry::StatusRegistry;
 
-/// Keeps the store's records of which VIPs each group serves up to date, until the future is
+/// Records in the store which VIPs each group serves, and updates the records until the future is
 /// dropped.
 ///
 /// With more than 100 groups (`is_large`), a record for every group would greatly increase what
@@ -51,8 +51,8 @@ pub(super) async fn run(
     }
 }
 
-/// Returns the VIP records that need to be written, as the group, the VIP and whether the group
-/// serves that VIP.
+/// Returns the VIP records to write to the store. Each is a tuple of the group, the VIP, and a flag
+/// that is true if the group serves that VIP.
 fn changes(registry: &StatusRegistry, records_all: bool) -> Vec<(String, IpAddr, bool)> {
     let mut all = Vec::new();
     for group in &registry.groups().borrow().present {

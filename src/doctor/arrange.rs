@@ -49,11 +49,13 @@ pub(super) fn by_group<'a>(findings: &[&'a Finding]) -> Vec<Section<'a>> {
     arrange(findings, BTreeMap::new(), false)
 }
 
-/// Sorts the findings into sections. A finding that more than `MAX_DETAILED_GROUPS` groups share is listed once,
-/// with the first group's text. So is a finding that a few groups share word for word.
+/// Sorts the findings into sections, and merges those that repeat across groups.
 ///
-/// If many groups share a finding, the most severe findings come first. Otherwise the original order
-/// is kept.
+/// Findings with identical text are always merged. Those that differ in wording are merged only if
+/// more than `MAX_DETAILED_GROUPS` groups have them, and the first group's text is shown.
+///
+/// If many groups share a finding, the most severe findings come first. Otherwise the original
+/// order is kept.
 pub(super) fn summarized<'a>(findings: &[&'a Finding]) -> Vec<Section<'a>> {
     let mut shared: BTreeMap<DeduplicationKey, Vec<&'a str>> = BTreeMap::new();
     for finding in findings {

@@ -1,5 +1,5 @@
-//! Applier: the `doctor` checks that report errors and warnings in the config files, and a reload
-//! that the running daemon has refused.
+//! Applier: `doctor`'s checks of the configuration. They report errors and warnings in the config
+//! files, and whether the running daemon has refused a reload.
 
 use std::collections::BTreeSet;
 

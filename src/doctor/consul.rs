@@ -65,11 +65,11 @@ impl ConsulFacts {
         has_leader(&self.endpoints) && !self.token.as_ref().is_err_and(is_unanswered)
     }
 
-    /// Infers the state of the Consul check `known` from the daemon's report, if the token may not
-    /// read that check.
+    /// Infers the state of the Consul health check `known` from the daemon's report, when our ACL
+    /// token may not read the check.
     ///
-    /// The check must exist if the daemon is a candidate. It is critical if Consul refuses the
-    /// daemon a session for that reason.
+    /// A daemon can become a candidate only if the check exists. If the check is critical, Consul
+    /// says so when it refuses to create the daemon's session.
     pub(super) fn infer_check_from_daemon(&mut self, known: &str, daemon: &GroupReport) {
         let has_acl = !matches!(self.token, Ok(None)) && !self.lacks_daemons_token;
         // The daemon's report quotes the error with which Consul refused to create a session.
@@ -134,7 +134,8 @@ pub(crate) struct RuleCheck {
 pub(crate) struct Requirements {
     /// The TTLs of the sessions.
     pub ttls: BTreeSet<Duration>,
-    /// The longest time that Consul may take to respond before a leader's lease expires.
+    /// The limit on Consul's response time. If Consul is slower, a leader cannot renew its lease in
+    /// time.
     pub max_response_time: Duration,
     /// Whether the daemon registers a service with a liveness check.
     pub has_liveness_check: bool,

@@ -44,7 +44,7 @@ pub(super) enum Vouching {
     /// Disabled by `--vouch=off` or `--peer-watch=off`.
     Off,
     NoMachineId,
-    /// Vouching does not apply, because vip-manager moves the VIP.
+    /// The leader needs no peers to extend its lease, because vip-manager moves the VIP.
     NotNeeded,
 }
 
@@ -70,11 +70,10 @@ pub(super) fn leadership(key: &str, name: &str, read: &Examined) -> Leadership {
     }
 }
 
-/// Returns whether no peer answers the leader's heartbeats, although all hosts are configured to do
-/// so.
+/// Returns true if heartbeats are enabled on all hosts, but no peer answers those of the leader.
 ///
-/// On the leader, this is taken from the daemon's report. On other hosts, it is inferred from a
-/// lock that refers to no voter list.
+/// On the leader, the daemon reports this directly. Other hosts infer it from the lock in the
+/// store, which then refers to no list of answering peers (voters).
 pub(super) fn are_heartbeats_unanswered(read: &Examined) -> bool {
     let (Ok(entries), Some(leader)) = (&read.entries, holder(read)) else {
         return false;
@@ -117,9 +116,8 @@ fn possible_voters(entries: &GroupRead) -> impl Iterator<Item = (&str, Option<&s
     const NO_PORT: &str = "on that host, remove --peer-watch=off; if its log reports that the UDP port is in use, free the port or change --peer-listen";
     const NO_MACHINE: &str =
         "on that host, remove --vouch=off, and check that /etc/machine-id has a valid ID";
-    // Advice for an unfit or drained host that cannot extend the leader's lease. A missing
-    // `--manage-vip` is one possible cause, but the store has no record of that flag for such a
-    // host. Since we cannot tell which cause applies, the advice lists them all.
+    // Advice for an unhealthy or drained host that cannot extend the leader's lease. It lists every
+    // possible cause, because the store does not show whether such a host runs with `--manage-vip`.
     const EITHER: &str =
         "that host needs --manage-vip, an id in /etc/machine-id, and no --vouch=off";
     let candidates = entries.candidates.iter().map(|host| {
@@ -261,8 +259,9 @@ fn evaluate_duplicate_names(
     false
 }
 
-/// Warns if the group mixes short and fully qualified host names, because vip-manager would then
-/// compare the trigger key with the wrong form on some host.
+/// Warns if some hosts of the group use short names and others use fully qualified names.
+/// vip-manager compares its host's name with the leader's name in the store, and `db1` does not
+/// match `db1.example.com`.
 fn evaluate_name(name: &str, kernel_name: &str, hosts: &[&str], findings: &mut Findings) {
     let is_full = |name: &str| name.contains('.') && name.parse::<std::net::IpAddr>().is_err();
     let short = |name: &str| name.split('.').next().unwrap_or_default().to_owned();

@@ -165,8 +165,8 @@ pub(super) async fn gather(
     }
 }
 
-/// Checks whether another program owns each trigger key, and returns each group's facts with
-/// `addresses` still empty.
+/// Checks for each group whether another program owns the store key that names the leader. Returns
+/// the data collected for each group, with `addresses` still empty.
 async fn owners(
     config: &Config,
     store: &AdminClient,

@@ -58,8 +58,8 @@ impl HostFacts {
         self.daemons.iter().find_map(|(_, pid)| *pid.as_ref().ok()?)
     }
 
-    /// Returns who owns the heartbeat port if the examined daemon does not, and the remedy. `option`
-    /// says how to choose another port.
+    /// Describes a conflict over the heartbeat port. Returns two texts: who is using the port
+    /// instead of our daemon, and how to fix that. `option` says how to choose another port.
     pub(super) fn port_conflict(&self, option: &str) -> (String, String) {
         match self.other_daemon_on_port {
             Some(pid) => (

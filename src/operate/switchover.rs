@@ -82,18 +82,17 @@ impl<S: Admin> Operator<'_, S> {
         Ok(self.report(&outcomes, began))
     }
 
-    /// Reads the state of the groups, and waits briefly if the switchover target may be about to
-    /// become a candidate.
+    /// Reads the state of the groups. Waits briefly if the target host cannot take over yet but may
+    /// soon, for example because its daemon has just started.
     async fn ready(
         &self,
         groups: &[Arc<Group>],
         to: Option<&str>,
     ) -> Result<Vec<GroupView>, Error> {
         let passing = |views: &[GroupView]| {
-            // Count the groups in which the switchover is impossible now, but may soon be possible.
-            // That includes a group that does not list the target host while another group does:
-            // the host's daemon is evidently running, and may not have registered as a candidate
-            // here yet.
+            // Count the groups in which the switchover is not possible yet, but may be soon. For
+            // example, if the target host is a candidate in some groups, its daemon is running and
+            // may be about to register in the others.
             let shows = |view: &GroupView| to.is_none_or(|to| view.host(to).is_some());
             let is_there = views.iter().any(shows);
             let refused = views

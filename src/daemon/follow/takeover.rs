@@ -1,7 +1,7 @@
 //! Driver: decides when a daemon in Patroni mode takes over a VIP that vip-manager has added.
 //!
-//! The daemon takes over only while it knows Patroni's leader. Without that knowledge it could not
-//! keep the VIP, and so would remove a working VIP from the primary.
+//! The daemon keeps a VIP only while it knows which host Patroni has made the primary. So it takes
+//! over only when it knows that; otherwise it would adopt a working VIP and then have to remove it.
 
 use std::net::IpAddr;
 use std::sync::Arc;

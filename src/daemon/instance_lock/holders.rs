@@ -21,8 +21,8 @@ use tracing::warn;
 use super::socket_of;
 use crate::process::privileges::has_net_admin;
 
-/// The time limit for connecting to a holder's socket. The kernel accepts the connection even if
-/// the holder is frozen.
+/// The timeout for connecting to the Unix socket of a process that holds a file lock. The kernel
+/// accepts the connection even if that process is frozen.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(200);
 
 const SYSTEM_UIDS: RangeInclusive<u32> = 1..=999;
@@ -58,11 +58,8 @@ impl From<libc::flock> for Lock {
     }
 }
 
-/// The identity of a process that holds a byte-range lock, as reported by the kernel for its Unix
-/// socket.
-///
-/// Each daemon listens on a numbered Unix socket, and uses that number as the length of its locks.
-/// Other processes can thus find the socket from a lock.
+/// The process that listens on a Unix socket, as reported by the kernel. Used to check that a file
+/// lock belongs to a vip-elector daemon.
 #[derive(Clone, Copy)]
 struct SocketOwner {
     pid: i32,
@@ -101,7 +98,8 @@ pub(super) async fn find(namespace: &File, start: i64, first: Lock, what: &str) 
     None
 }
 
-/// Returns the holder of `lock` if it is a daemon's lock on the range at `start`.
+/// Checks that `lock` begins at offset `start` and belongs to a trusted vip-elector daemon. Returns
+/// that daemon if so.
 async fn verify(lock: Lock, start: i64) -> Option<Holder> {
     if lock.start != start {
         return None;
@@ -130,7 +128,8 @@ fn is_trusted(holder_pid: i32, owner: SocketOwner, own_uid: u32) -> bool {
             || SYSTEM_UIDS.contains(&owner.uid) && may_manage_vips)
 }
 
-/// Returns the locks of other processes on the namespace file that begin at `start`.
+/// Lists the byte-range locks that other processes hold at offset `start` of the network namespace
+/// file.
 async fn list(namespace: &File, start: i64) -> io::Result<Vec<Lock>> {
     let metadata = namespace.metadata()?;
     let (major, minor) = (libc::major(metadata.dev()), libc::minor(metadata.dev()));

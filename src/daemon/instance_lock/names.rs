@@ -13,13 +13,13 @@ use crate::runtime::checksum;
 
 /// The number of bytes of the lock file that are reserved for each lock name.
 ///
-/// Each daemon on a host has a unique number, and identifies itself by locking that many bytes. So
-/// this size also limits the number of daemons on a host.
+/// The length of a lock identifies its owner: the daemon that listens on the Unix socket
+/// `vip-elector/N` locks N bytes. So this size also limits the number of daemons on a host.
 pub(super) const RANGE_SIZE: i64 = 1 << 16;
 
 /// Returns the offset at which the range of `name` starts.
 pub(super) fn range_start(name: &str) -> i64 {
-    // 46 bits, so that every range fits into a file offset.
+    // Keep 46 bits of the hash, so that multiplying by `RANGE_SIZE` cannot overflow a file offset.
     let number = checksum(name) >> 18;
     i64::try_from(number).unwrap_or_default() * RANGE_SIZE
 }
@@ -32,12 +32,14 @@ pub(super) fn vip(address: IpAddr, interface: &str) -> String {
     }
 }
 
-/// Names a host's participation in the election for one trigger key.
+/// Returns the name of the lock that stops two local processes from joining the same election with
+/// the same host name.
 pub(super) fn candidate(trigger_value: &str, trigger_key: &str, store: &[Endpoint]) -> String {
     format!("{trigger_value} {trigger_key} {}", endpoints(store))
 }
 
-/// Identifies a host among the processes that share a configuration directory.
+/// Returns the part of a configuration directory's lock name that distinguishes the daemons using
+/// that directory: the configured host name and the store's endpoints.
 pub(super) fn participant(trigger_value: &str, store: &[Endpoint]) -> String {
     format!("{trigger_value} {}", endpoints(store))
 }
@@ -80,7 +82,8 @@ fn endpoint(endpoint: &Endpoint) -> String {
     )
 }
 
-/// The expected offsets were read from `/proc/locks` while version 0.8.0 was running.
+/// These tests check that each lock name still maps to the same file offset as in version 0.8.0.
+/// The expected values were read from `/proc/locks` while that version was running.
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -1,9 +1,9 @@
 //! Applier: detects a host whose firewall blocks the service's TCP port.
 //!
-//! A standby can be probed only at its own address, and a correct firewall may block that by
-//! admitting only the VIP or only the clients. Such a rule would apply to all hosts. So the leader
-//! and each standby probe each other, and a port is reported as blocked only if the probe in the
-//! opposite direction succeeds.
+//! One failed probe does not prove a fault. A standby is probed at its own IP address, and a
+//! correct firewall may allow only traffic to the VIP or from clients. But such a rule would block
+//! probes in both directions. So the leader and each standby probe each other, and we report a
+//! blocked port only if just one direction fails.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, ErrorKind};

@@ -28,7 +28,8 @@ pub(crate) struct Examination {
     pub(in crate::doctor) service: service::ServiceFacts,
 }
 
-/// The facts that both modes gather in the same way, after they have queried the store.
+/// The data that `doctor` collects after querying the store, in both election mode and Patroni
+/// mode.
 pub(super) struct CommonFacts {
     /// The socket addresses at which the store accepts writes without credentials.
     open_at: Vec<String>,
@@ -47,9 +48,8 @@ impl Examination {
         }
     }
 
-    /// Avoids reporting this host's invalid config files twice. If `doctor` has found the errors
-    /// itself, removes the daemon's shorter warning about them from the group's failover
-    /// assessment, `verdict`.
+    /// Removes the daemon's warning about this host's invalid config files from `verdict`, if
+    /// `doctor` has found the same errors itself. This avoids reporting them twice.
     pub(super) fn omit_known_mistakes(&self, daemon: Option<&GroupReport>, verdict: &mut Verdict) {
         if let Some(daemon) = daemon.filter(|_| self.mistakes.is_some()) {
             let own = format!("{}: ", daemon.value);

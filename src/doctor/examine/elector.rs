@@ -1,4 +1,4 @@
-//! Applier: examines a host that takes part in elections.
+//! Applier: runs the `doctor` checks for a host in election mode (as opposed to Patroni mode).
 
 use std::io;
 use std::time::SystemTime;
@@ -60,9 +60,9 @@ pub(in crate::doctor) fn run(
     }
     runtime.shutdown_background();
 
-    // Check whether this host has a VIP that vip-elector did not add. On a site whose etcd was set
-    // up by `init`, an operator may have added the VIP deliberately during an outage. Only the code
-    // behind `status` recognises such a VIP, so we run that code below.
+    // Look for a VIP on this host that vip-elector did not add. If `init` set up this site's etcd,
+    // an operator may have added the VIP on purpose during an outage. The `status` command can
+    // recognise that case, so we reuse its checks below.
     let addresses = facts.groups.iter().flat_map(|group| &group.addresses);
     let mut copies = addresses.flatten().flat_map(|address| &address.vip_copies);
     let may_be_manual = is_private && copies.any(|copy| copy.ours == Some(false));

@@ -37,8 +37,8 @@ pub(super) fn evaluate(
     let removed = read.daemon.as_ref().map_or(&[][..], removed::addresses_of);
     for address in facts.addresses.iter().filter(|_| !is_manual) {
         match address {
-            // Skip a VIP that an operator has removed from the group. Another finding already
-            // mentions it, and another machine may legitimately use it.
+            // Do not check a VIP that an operator has removed from the group, because another
+            // machine may now use that address. `doctor` reports the removal separately.
             Ok(address) if removed.contains(&address.vip.address) => {}
             Ok(address) => address::evaluate(address, &mut own),
             Err(why) => own.unknown(Subject::Address, why, AS_ROOT),

@@ -102,11 +102,11 @@ pub(super) async fn addresses(network: &Result<Network, String>) -> Option<Vec<I
     netlink.read_fresh(all).await.ok()
 }
 
-/// Builds the facts from one snapshot of the kernel's tables. Fields that come from files or probes
-/// are left empty.
+/// Collects what a snapshot of the kernel's network tables shows about `vip`. Fields that come from
+/// files or probes are left empty.
 ///
-/// `recorded` identifies the VIPs that vip-elector added, on kernels that cannot tag an IP address
-/// with a protocol ID.
+/// `recorded` is the daemon's own record of the VIPs that it added. It is needed on old kernels,
+/// which cannot record which program added an address.
 fn from_kernel(
     tables: &Tables,
     vip: &Vip,
@@ -126,9 +126,10 @@ fn from_kernel(
         Some(VipCopy {
             interface: link.name.clone(),
             prefix: shown.prefix,
-            // Before Linux 5.18, an address cannot be tagged with the program that added it, so the
-            // daemon records its VIPs in files that we may be unable to read. The owner of an
-            // unrecorded VIP is then unknown if it has a short lifetime, as ours do.
+            // Before Linux 5.18, the kernel cannot record which program added an address. The
+            // daemon lists its VIPs in files instead, but we may be unable to read them. So an
+            // address with a short lifetime, like our VIPs, may be ours even if we found no record
+            // of it.
             ours: match is_ours(shown) {
                 false if !supports_protocol_id() && !shown.outlasts_leases() => None,
                 known => Some(known),

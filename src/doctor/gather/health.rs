@@ -53,8 +53,8 @@ pub(in crate::doctor) fn units(config: &Config) -> Vec<(&str, Unit)> {
     units.collect()
 }
 
-/// Collects the health facts from the daemon's `reports` and, if `is_harmless` is set, from one run
-/// of the health check.
+/// Collects the health check's results from the daemon's `reports`. Also runs the check once, if
+/// `is_harmless` says that running it is safe.
 pub(in crate::doctor) fn gather(
     config: &Config,
     host: &host::HostFacts,

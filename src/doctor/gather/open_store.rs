@@ -1,4 +1,5 @@
-//! Applier: finds out where the store accepts writes without credentials, by sending a write that can never take effect.
+//! Applier: finds the network addresses at which the store accepts writes without credentials. It
+//! tests them with a write that can never take effect.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;

@@ -1,5 +1,5 @@
-//! Driver: makes commands that move leaders wait until the new leaders have voters, the peers that
-//! extend their leases.
+//! Driver: after a command has moved leaders, waits until each new leader has voters (peers that
+//! extend its lease).
 //!
 //! An operator may stop Consul on a host as soon as its groups have moved. If that was Consul's
 //! Raft leader, the store is unavailable for seconds, and only leaders with voters keep their VIPs.

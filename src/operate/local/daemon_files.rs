@@ -1,8 +1,8 @@
-//! Applier: gives a command the configuration that a running daemon has loaded, if the files on
-//! disk have been edited since.
+//! Applier: lets a command use the running daemon's configuration when the files on disk have been
+//! edited since the daemon loaded them.
 //!
-//! An edit may have broken the settings for the group, the store endpoints or the token. It may
-//! also be valid, but specify different ones than the daemon uses.
+//! The edited files may be invalid, or may name a group, store or token that the daemon does not
+//! use.
 
 use std::collections::BTreeMap;
 use std::ffi::{OsStr, OsString};
@@ -23,8 +23,8 @@ use crate::operate::text::one_line;
 
 use crate::runtime::control::FILES;
 
-/// Returns the configuration that the running daemon has loaded, with a warning about that, if the files
-/// on disk are invalid or have been edited. Returns `None` if the files on disk should be used.
+/// If the config files on disk are invalid or have been edited, returns the running daemon's
+/// configuration and a warning for the user. Returns `None` if the files on disk should be used.
 ///
 /// `cli` and `sources` are the inputs with which the files were read, and `mistakes` lists the
 /// errors found in them.
@@ -54,9 +54,9 @@ pub(crate) fn loaded_configuration(
         let config = if settings.has_daemon() || control.user == nix::unistd::geteuid().as_raw() {
             files.load(settings, &cli, sources)?
         } else {
-            // These file contents come from a daemon that runs as another user, who could have
-            // forged them to make us read a secret. So load them with that daemon's permissions and
-            // environment instead of ours.
+            // The daemon that sent us these config files runs as another user, who could have
+            // forged them to make us read a secret. So use that daemon's permissions and
+            // environment, not ours, to load the configuration.
             let mut running = Settings::of_running(typed, &cli).into_iter();
             let settings = running.find(|settings| settings.pid() == Some(control.pid))?;
             let named = std::mem::replace(&mut cli.flags, settings.cli.flags.clone());
@@ -91,9 +91,8 @@ impl DaemonFiles {
         edited.map(|(path, _)| path.as_path())
     }
 
-    /// Returns a copy of `cli` in which each config path is replaced by the path under which the
-    /// daemon loaded the same file. Returns `None` if `cli` names no config file, or one that this
-    /// daemon has not loaded.
+    /// Returns a copy of `cli` with its config file paths spelled as the daemon spells them.
+    /// Returns `None` if `cli` names no config file, or one that the daemon has not loaded.
     fn named_by(&self, cli: &Cli) -> Option<Cli> {
         let mut cli = cli.clone();
         for named in &mut cli.flags.vip_manager_config {

@@ -37,7 +37,8 @@ impl RunningDaemon {
         reports_at(&self.socket, timeout)
     }
 
-    /// Asks the daemon for the trigger keys of its groups.
+    /// Asks the daemon which groups it runs. Each is identified by its trigger key, the store key
+    /// that names its leader.
     pub(crate) fn groups(&self) -> Vec<String> {
         let reports = self.reports(DAEMON_TIMEOUT).into_iter();
         reports.map(|report| report.group).collect()

@@ -108,7 +108,8 @@ pub(super) fn stopped_daemons() -> Option<Vec<StoppedDaemon>> {
     if has_systemd() {
         return stopped_units(&files);
     }
-    // Use only the newest file of each trigger key, because the others are probably backups.
+    // If several config files define the same group (have the same trigger key), use only the
+    // newest. The others are probably backups.
     files.sort_by_cached_key(|file| {
         Reverse(file.metadata().and_then(|about| about.modified()).ok())
     });

@@ -198,7 +198,8 @@ impl Settings {
                 each.push(Self::of_daemon(daemon.clone(), typed, cli)?);
             } else if !known.is_empty() {
                 let mut settings = Self::of_daemon(daemon.clone(), typed, cli)?;
-                // Keep the names that precede the groups, such as the target of a switchover.
+                // The positional arguments are host names, such as a switchover's target, followed
+                // by group names. Replace only the group names.
                 let hosts = &cli.names[..cli.names.len() - cli.groups().len()];
                 settings.cli.names = [hosts, &known].concat();
                 each.push(settings);

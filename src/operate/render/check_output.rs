@@ -54,7 +54,8 @@ pub(super) fn before_output(sentence: &str) -> Option<&str> {
     Quote::find(sentence).map(|quote| quote.state)
 }
 
-/// Returns the sentence with only the beginning of the check's output, unless the layout is verbose.
+/// Truncates the health check output quoted in the status message `sentence`, unless the layout is
+/// verbose.
 pub(super) fn shorten_output(sentence: &str, layout: Layout) -> String {
     match Quote::find(sentence).filter(|_| !layout.verbose) {
         Some(quote) => [
@@ -73,7 +74,8 @@ pub(super) fn shorten_output(sentence: &str, layout: Layout) -> String {
 pub(super) struct ShownOutputs(Vec<String>);
 
 impl ShownOutputs {
-    /// Records the output that `sentence` quotes, if any.
+    /// If the status message `sentence` quotes a health check's output, remembers that output so
+    /// that it is not shown twice.
     pub(super) fn record(&mut self, sentence: &str) {
         self.0
             .extend(Quote::find(sentence).map(|quote| quote.output.to_owned()));
@@ -96,8 +98,8 @@ impl ShownOutputs {
         kept
     }
 
-    /// Returns the status message without the health check output that it quotes, if that output
-    /// has already been shown. Otherwise returns `None`.
+    /// Removes the quoted health check output from a status message, to avoid showing it twice.
+    /// Returns `None` if that output has not been shown yet.
     fn without_repeat(&self, quote: &Quote<'_>) -> Option<String> {
         // Split off a trailing "since" timestamp, which must be kept. If the check's output is not
         // in quotation marks, it was parsed up to the end of the line and so includes that

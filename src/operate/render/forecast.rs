@@ -14,9 +14,9 @@ pub(super) fn forecasts(view: &GroupView) -> Vec<String> {
     } else {
         of_other_leader(view)
     };
-    // Add the "what if" lines for this host, unless the store is already unreachable and the leader
-    // keeps the VIP only through its peers' support. That outage is reported elsewhere, and no
-    // takeover is possible during it.
+    // Describe what would happen if the store or the leader failed. Skip this if the store is
+    // already unreachable and only the peers keep the leader's lease alive: no takeover is possible
+    // then, and the outage is reported elsewhere.
     if let Some(daemon) = own.filter(|daemon| daemon.on_voters_since.is_none()) {
         lines.extend(without_store(daemon));
         if view.verdict.replaces_leader || !leads {
@@ -80,8 +80,9 @@ fn takeover(daemon: &GroupReport) -> Vec<String> {
     let mut lines = vec![format!(
         "if this host dies, another host takes over {delay} {when}"
     )];
-    // Warn if this host also runs the store's Raft leader, since losing both slows the failover.
-    // The private etcd is exempt, because it elects a new Raft leader within the lock-delay.
+    // Warn if this host also runs the store's Raft leader, since losing both slows the failover. An
+    // etcd cluster set up by `init` needs no warning, because it elects a new Raft leader within
+    // the lock-delay.
     if daemon.beside_raft_leader && !wording::store().has_known_timers {
         lines.push(format!(
             "{0}'s raft leader also runs on this host; if both die, the failover takes seconds longer while {0} elects a new one. To avoid that, run `vip-elector switchover`",

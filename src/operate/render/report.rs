@@ -101,8 +101,8 @@ impl Report {
         for host in view.hosts.iter().filter(|_| !table.is_empty()) {
             outputs.record(&host.health);
         }
-        // The host table already shows these health checks' output, so remove it from the messages
-        // below.
+        // Collect the health check output that the table of hosts already shows, so that the
+        // messages below the table can omit it.
         let hosts = view.hosts.iter().filter(|_| has_store && !layout.verbose);
         let quoted = hosts.filter_map(|host| Some((&*host.health, before_output(&host.health)?)));
         let quoted = Vec::from_iter(quoted);

@@ -207,10 +207,11 @@ fn problems<'a>(
                 Quoted(format!("{}: {}", host.host, host.health)),
             );
         }
-        // Report a host that takes part in most groups but is missing from this one. Usually its
-        // daemon has not loaded this group's config file. Having a session does not count as taking
-        // part, because one session serves all of a host's groups. Only the keys that the host
-        // writes for each group count.
+        // Report a host that is in most groups but missing from this one. Usually its daemon has
+        // not loaded this group's config file.
+        //
+        // Membership is judged by the keys that a host writes for each group. Its session proves
+        // nothing, because all of its groups share that session.
         for host in expected.iter().filter(|host| group.host(host).is_none()) {
             let is_here = hosts.get(host).is_some_and(|host| host.here);
             let why = match is_here && has_daemon {

@@ -38,9 +38,9 @@ pub(crate) async fn read_view(
     }
     .with_choice(seen.as_ref().ok());
     if patroni.is_for_replicas {
-        // Determine which replica has the VIP. If the local daemon reports that it has, believe it.
-        // Patroni's member list only tells us the first eligible replica, which the daemons may
-        // have skipped.
+        // Determine which replica has the VIP. Prefer the local daemon's report that this host has
+        // it. Patroni's member list gives only a guess: the first eligible replica, which is not
+        // always the one that took the VIP.
         let holder = view
             .daemon
             .as_ref()

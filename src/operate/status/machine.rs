@@ -1,5 +1,5 @@
-//! Applier: the parts of `status` that apply only on a machine running the private etcd: local
-//! faults, and instructions for serving the VIP manually on the last surviving machine.
+//! Applier: extra `status` output for a machine in the etcd cluster that `init` and `join` set up.
+//! It reports local faults, and explains how to add the VIP manually on the last surviving machine.
 
 use std::fs;
 use std::net::IpAddr;
@@ -80,10 +80,11 @@ pub(super) async fn manual_vip_instructions(
         .iter()
         .find(|group| group.name() == view.group && !group.vips.is_empty())?;
     let serves = !manual_vips(view).await.is_empty();
-    // Explain how to add or remove the VIP manually in only two cases. Either an operator has
-    // already added it, or all other hosts may be down and no machine answers for the VIP. Probe
-    // the VIP ourselves, because a daemon that reaches no other machine cannot tell whether the VIP
-    // is free.
+    // Show the manual VIP commands only if an operator has already added the VIP, or may need to.
+    // That need arises when all other hosts may be down and no machine answers for the VIP.
+    //
+    // Probe the VIP ourselves, because a daemon that reaches no other machine cannot tell whether
+    // the VIP is free.
     if !(serves || may_be_last(view, config) && is_unanswered(&group.vips).await) {
         return None;
     }
@@ -154,9 +155,11 @@ async fn manual_vips(view: &GroupView) -> Vec<IpAddr> {
     }
     let present = manual::present(&view.addresses).await.ok();
     let present = present.filter(|_| !may_be_keepalived(view));
-    // A VIP on this host that the daemon did not add counts as manually added, unless keepalived or
-    // vip-manager is running and may own it. While the store is down it always counts, so that the
-    // instructions for removing it are shown; keepalived may be running only for load balancing.
+    // Assume that an operator added any VIP that the daemon did not add, unless keepalived or
+    // vip-manager is running and may own it.
+    //
+    // While the store is down, ignore those programs, so that the instructions for removing the VIP
+    // are shown. keepalived may be running only for load balancing.
     present
         .filter(|present| {
             !present.is_empty() && (view.lock == Lock::Unknown || !runs_predecessor())

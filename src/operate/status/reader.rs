@@ -83,7 +83,7 @@ pub(super) struct Reading {
     pub(super) is_ok: bool,
     /// The error message, if the configuration could not be read and only the daemon was queried.
     pub(super) unreadable_configuration: Option<String>,
-    /// How to serve the VIPs manually, or to stop doing so. Usually empty.
+    /// Instructions that tell the operator how to add or remove the VIPs by hand. Usually empty.
     pub(super) commands: String,
     /// An unknown group or host name, or a store failure because of which a leader is unknown.
     pub(super) error: Option<Error>,
@@ -129,8 +129,8 @@ impl<'a> StatusReader<'a> {
         self
     }
 
-    /// Replaces the configuration with `managed`, which also includes the VIPs and routes. These
-    /// are needed to print the commands for assigning a VIP manually.
+    /// Switches to `managed`, a fuller configuration that includes the VIPs and routes, if one is
+    /// given. `status` needs those to print the commands for adding a VIP by hand.
     pub(crate) fn with_managed(mut self, managed: Option<Config>) -> Self {
         if let (Source::Store(store), Some(managed)) = (&mut self.source, managed) {
             store.config = managed;
@@ -202,10 +202,9 @@ impl<'a> StatusReader<'a> {
                 daemon.refused_reload = None;
             }
         }
-        // Look for failed groups now, because the filter by name below may remove them. For
-        // example, `status HOST` keeps only the groups that HOST leads, so it drops a group whose
-        // leader is unknown. The exit status must still be 1. This can happen in Patroni mode, or
-        // if the config file is unreadable.
+        // In Patroni mode, or if the config file is unreadable, a failed group must give exit
+        // status 1 even if it is not shown. So look for failures before filtering by name. For
+        // example, `status HOST` hides a group whose leader is unknown.
         let has_single_verdict = is_follower || unreadable_configuration.is_some();
         let is_served = if is_follower { follows } else { leads };
         let has_hidden_failure = has_single_verdict && !groups.iter().all(is_served);

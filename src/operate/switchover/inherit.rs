@@ -1,9 +1,9 @@
-//! Driver: a switchover in which a host takes the VIP over from another program on that same host,
+//! Driver: a switchover in which a host takes the VIP over from another program on the same host,
 //! such as keepalived.
 //!
-//! The switchover request lets the daemon complete the safety waits of a group's first election
-//! while the other program still serves the VIP. The request stays in the store until a host leads,
-//! or until the daemon detects that the VIP has moved to another machine.
+//! A group's first leader must wait before it adds the VIP. The switchover request lets the daemon
+//! do that waiting while the other program still serves the VIP. The request stays in the store
+//! until a host leads, or until the daemon detects that the VIP has moved to another machine.
 
 use std::sync::Arc;
 
