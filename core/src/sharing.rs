@@ -119,8 +119,8 @@ pub struct Sharing {
     classes: BTreeMap<LocalGroupId, SessionClass>,
     sessions: SessionPool,
     services: BTreeMap<SessionClass, Service>,
-    /// For each set of groups that can share a session, when the store last refused to create a
-    /// session because of a health check, and the error.
+    /// Caches the time and error of the last session creation that failed because of a health
+    /// check. Groups that can share a session share one entry.
     refusals: BTreeMap<SessionClass, (Timestamp, Failure)>,
     detaches: PendingDetaches,
     withdrawals: Withdrawals,
@@ -177,7 +177,8 @@ impl Sharing {
         let detaches = &self.detaches;
         self.calls
             .remove_group(group, |ticket| detaches.has(ticket));
-        // The group is still attached to these shared sessions, so detach it now.
+        // The group has ended, but other groups keep its shared sessions alive. Release its keys
+        // from those sessions, because they would not expire.
         for session in self.sessions.depart(group) {
             self.detach(group, session, None, DETACH_TIMEOUT);
         }
@@ -319,9 +320,8 @@ impl Sharing {
                 self.services.entry(class).or_default().remove_group(group)
             }
             (Call::SessionLockDelay(holder), _) => {
-                // The group has just seen that the session `holder` holds its lock. If that is a
-                // session of this very process which only other groups use, they would keep the
-                // lock held forever. In that case, take the lock away from the session.
+                // Release the group's lock if `holder` is one of our sessions that only other
+                // groups use. They keep renewing that session, so the lock would never expire.
                 self.detach_foreign(group, holder.clone(), timeout);
                 Some(call)
             }

@@ -207,18 +207,18 @@ impl Address {
         self.address == vip.address && self.prefix == vip.prefix
     }
 
-    /// Returns whether the remaining lifetime is infinite or exceeds [`Lifetime::MAX`], the longest
-    /// finite lifetime that this crate sets.
+    /// Returns whether the address will stay for longer than [`Lifetime::MAX`], the longest finite
+    /// lifetime that this crate sets. That includes permanent addresses.
     pub fn outlasts_leases(&self) -> bool {
         let longest = Duration::from_secs(MAX_SECONDS.into());
         self.valid.is_none_or(|left| left > longest)
     }
 
-    /// Returns whether `other` is the same address with the same settings, ignoring what a routine
-    /// refresh changes.
+    /// Returns whether `other` is the same address with the same settings, ignoring the creation
+    /// time and exact lifetime, which a routine refresh changes.
     ///
-    /// The creation time and the exact remaining lifetime are ignored. But it does matter whether
-    /// the lifetime is over 15 s, which is longer than any finite lifetime that this crate sets.
+    /// A lifetime over 15 s does differ from a shorter one, because no refresh by this crate sets a
+    /// finite lifetime that long.
     pub(crate) fn is_like(&self, other: &Self) -> bool {
         let without_time = |one: &Self| Self {
             valid: Some(Duration::ZERO).filter(|_| !one.outlasts_leases()),

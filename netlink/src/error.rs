@@ -110,7 +110,7 @@ pub enum KernelFeature {
     /// nf_tables itself. Unlike its optional features, it can be loaded as a module.
     #[error("nf_tables (CONFIG_NF_TABLES)")]
     NfTables,
-    /// The address families of the fence's tables.
+    /// The kernel lacks nftables support for IPv4, IPv6 or ARP.
     #[error("nf_tables for IPv4, IPv6 or ARP (CONFIG_NF_TABLES_IPV4, _IPV6, _ARP)")]
     Families,
     /// Set elements whose timeout a rule can renew.

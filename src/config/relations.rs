@@ -28,8 +28,8 @@ const MIN_LIVENESS_TTL: Duration = Duration::from_secs(1);
 /// default interval.
 const MIN_LOCK_DELAY_MANAGED: Duration = Duration::from_millis(250);
 
-/// A warning is given if the trigger keys have more than this many distinct parent prefixes. Each
-/// prefix needs two blocking queries, and a Consul agent accepts 200.
+/// Warn if the trigger keys are spread over more than this many directories in the store. Each
+/// directory takes two blocking queries, out of the 200 that a Consul agent accepts.
 const MANY_KEY_PREFIXES: usize = 8;
 
 /// Runs all cross-checks. Returns longer default timeouts if the number of groups or IPv6 VIPs
@@ -158,14 +158,13 @@ fn check_liveness(by_kernel: bool, draft: &Draft<'_>, findings: &mut Findings) {
     }
 }
 
-/// Checks a group's `check-id` against `check-mode` and against the earlier groups.
+/// Validates a group's `check-id` against `check-mode` and the earlier groups' IDs.
 ///
-/// With `check-mode: watch`, a process can watch only one Consul check, so groups with different
-/// IDs are an error.
+/// With `check-mode: watch`, differing IDs are an error, because a process can watch only one
+/// check.
 ///
-/// With `check-mode: session`, each group's session has its own check, so different IDs work. They
-/// still cause a warning, because the daemon then does not notice when a check's service is put
-/// into Consul's maintenance mode.
+/// With `check-mode: session`, they work but cause a warning: the daemon would not notice a check's
+/// service entering Consul's maintenance mode.
 fn check_consul_check<'a>(
     process: &Process,
     group: &'a Draft<'_>,

@@ -190,8 +190,8 @@ fn parse(text: &str, addresses: &[(Vip, &str)]) -> Result<Owned, String> {
     Ok((owner.address(), route))
 }
 
-/// Rejects route options that the kernel would refuse during a takeover, or would silently alter,
-/// so that a later delete request would not match the route.
+/// Rejects route options that the kernel would refuse or silently alter. A refused route would fail
+/// during a takeover. An altered route would not match our later request to delete it.
 fn check_options(route: &Route) -> Result<(), String> {
     let (options, is_ipv6) = (route.options, route.to.address().is_ipv6());
     for (word, value, least, most) in [

@@ -55,8 +55,8 @@ impl Config {
         self.pacing_of(self.groups.len())
     }
 
-    /// Returns the settings that pace store requests and heartbeats, for a process that was started
-    /// with this configuration and now runs `groups` groups.
+    /// Returns how often to send store requests and heartbeats with `groups` running groups. That
+    /// number may have changed since the process started with this configuration.
     pub(crate) fn pacing_of(&self, groups: usize) -> Pacing {
         pacing(groups, self.has_many_groups())
     }

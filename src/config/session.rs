@@ -36,20 +36,19 @@ pub(super) const MAX_TTL: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// The time that vip-manager needs, in addition to its polling interval, to remove a VIP.
 const LOCK_DELAY_BEYOND_INTERVAL: Duration = Duration::from_secs(1);
-/// The default lock-delay if this daemon manages the VIP itself, and standbys must wait for a dead
-/// leader's session to expire. It is long enough for the dead leader's kernel to expire the VIP
-/// before another host takes over.
+/// The default lock-delay for a takeover after session expiry, when this daemon manages the VIP. It
+/// gives the old leader's kernel time to expire the VIP before another host adds it.
 const LOCK_DELAY_MANAGED: Duration = LOCK_DELAY.syntax.default;
 /// The minimum lock-delay at which the leader can renew its lease in time through the store alone,
 /// without help from peers.
 pub(crate) const MIN_LOCK_DELAY_WITHOUT_VOTERS: Duration = Duration::from_secs(1);
 
 impl Session {
-    /// Returns the configured lock-delay, raised to at least 3 s.
+    /// Returns the configured lock-delay, but at least 3 s.
     ///
-    /// This longer delay is used whenever standbys cannot take over on missed heartbeats alone.
-    /// That is the case if this host cannot block its VIP with nftables (the fence). It is also the
-    /// case until the leader has written to the store which peers may take over in that way.
+    /// It applies unless standbys may take over as soon as heartbeats stop. For that, this host
+    /// must be able to block its VIP with nftables, and the leader must have listed those standbys
+    /// in the store.
     pub(crate) fn long_lock_delay(&self) -> Duration {
         self.lock_delay.max(LOCK_DELAY_MANAGED)
     }

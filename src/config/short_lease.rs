@@ -4,8 +4,8 @@ use vip_core::election::lease::{LONGEST_DIRECT_LOCK_DELAY, MIN_HEARTBEATS};
 
 use super::{Config, Group, KernelLease};
 
-/// A setting that rules out the short lease needed for fast takeover, regardless of kernel support
-/// and of the other hosts.
+/// Why the configuration does not allow fast takeover, which needs a short lease on the VIP.
+/// Obstacles in the kernel or on other hosts are not covered here.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ShortLeaseObstacle {
     NoKernelLease,

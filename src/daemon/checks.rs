@@ -147,13 +147,12 @@ struct ServerMemory {
 }
 
 impl ServerMemory {
-    /// Returns the minimum pause before the next health check of the store's servers. `took` is the
-    /// duration of the last check.
+    /// Returns the minimum pause before the next health check of the store's servers. Each check
+    /// makes every server write to disk, so a slow store is checked less often.
     ///
-    /// Each check makes every server write to disk, so a slow store is checked less often. A store
-    /// without a quorum also fails to commit the write, but must not count as slow. `took` tells
-    /// the two apart: a store without a quorum still lists its servers at once, so its check ends
-    /// after half of the timeout.
+    /// A store without a quorum must not count as slow. It is recognised by `took`, the duration of
+    /// the last check: it lists its servers at once, and only the write times out, after half of
+    /// the check's timeout.
     fn min_pause(&mut self, health: Option<&StoreHealth>, took: Duration) -> Duration {
         if let Some(StoreHealth { servers, slow, .. }) = health {
             let is_fast =
@@ -174,9 +173,9 @@ impl ServerMemory {
         }
     }
 
-    /// Returns the probed `links` between store servers, leaving out each failure that is seen for
-    /// the first time. A single failure may be due to a pause of this machine. `confirmed` is this
-    /// function's previous result.
+    /// Filters the results of probing the connections between store servers. A failure is dropped
+    /// the first time it is seen, because this machine may just have paused. `confirmed` is the
+    /// previous return value.
     fn confirm(&mut self, mut links: Links, confirmed: &Links) -> Links {
         let last = std::mem::replace(&mut self.last_links, links.clone());
         links.retain(|name, link| {
@@ -216,8 +215,8 @@ fn signs_of_loss(registry: &StatusRegistry) -> Option<(Option<usize>, Option<Str
     Some((group.candidates, leader, group.status.problem.is_some()))
 }
 
-/// Returns the first group's snapshot. It is representative, because a machine or network failure
-/// affects all groups.
+/// Returns the first group's status. One group is enough to detect a machine or network failure,
+/// because that affects all groups.
 pub(super) fn first_group(registry: &StatusRegistry) -> Option<watch::Receiver<Snapshot>> {
     registry.groups().borrow().present.first().cloned()
 }
@@ -482,8 +481,8 @@ fn of_routes(group: &Group, kernel: &SharedKernel) -> Vec<Reason> {
     reasons.collect()
 }
 
-/// The reports to write, as pairs of group name and serialized report, keyed by this host's trigger
-/// value in those groups.
+/// Maps each name that this host goes by (its trigger value) to the reports to write under that
+/// name. Each report is a group name and the serialized content.
 type Reports = BTreeMap<String, Vec<(String, Vec<u8>)>>;
 
 fn reports_to_write(registry: &StatusRegistry) -> Reports {

@@ -5,8 +5,8 @@ use core::time::Duration;
 use super::rules::Rule;
 use crate::election::lease::LeaseParams;
 
-/// The default lock-delay. With it, the VIP stays up for 2.3 s without a successful read of who
-/// leads. That covers etcd's election of a raft leader, which takes up to 1.9 s.
+/// The default lock-delay, chosen so that the VIP survives an etcd leader election. etcd may not
+/// answer for 1.9 s during one, and this value lets the VIP stay up for 2.3 s without an answer.
 pub const LOCK_DELAY: Duration = Duration::from_secs(4);
 
 /// The shortest configurable lock-delay. Down to this value, the VIP's lifetime in the kernel
@@ -60,8 +60,8 @@ pub struct FollowerParams {
 }
 
 impl FollowerParams {
-    /// Returns the basic lease parameters. The lease is based on the configured lock-delay, and is
-    /// enforced only by the VIP's lifetime in the kernel, not by nftables.
+    /// Returns the lease parameters for a host that cannot block the VIP with nftables. Such a host
+    /// relies on the kernel to expire the address within the configured lock-delay.
     pub const fn of_lease(&self) -> LeaseParams {
         LeaseParams::managed(self.lock_delay, self.lock_delay)
     }
@@ -70,9 +70,10 @@ impl FollowerParams {
         LeaseParams::managed(SHORT_LOCK_DELAY, SHORT_LOCK_DELAY).with_fence()
     }
 
-    /// Returns the parameters of a lease that lasts for the configured lock-delay. If the host has
-    /// the fence, nftables silences the VIP exactly on time, so the VIP can be added and kept until
-    /// the very end of the lease.
+    /// Returns the lease parameters for the configured lock-delay.
+    ///
+    /// `has_fence` means that nftables blocks the VIP's traffic the moment the lease ends. The host
+    /// can then use the whole lease, without leaving time for the kernel to expire the address.
     pub(super) const fn of_long_lease(&self, has_fence: bool) -> LeaseParams {
         match has_fence {
             true => self.of_lease().with_fence(),
@@ -80,17 +81,20 @@ impl FollowerParams {
         }
     }
 
-    /// Returns the timeout of a request whose response grants a lease.
+    /// Returns the timeout of a request that confirms this host as the leader.
     ///
-    /// The lease starts when the request is sent, so the response time is lost from it. What
-    /// remains must be enough to add the VIP with the kernel's minimum lifetime of one second.
+    /// The lease on the VIP counts from when the request was sent. After a slower response, too
+    /// little of it would be left to add the VIP, whose lifetime in the kernel is at least one
+    /// second.
     pub fn timeout(&self) -> Duration {
         self.longest_gap()
     }
 
-    /// Returns the timeout of [`Action::Read`](super::Action::Read). With the nftables fence, even
-    /// the last moments of a lease are usable, so a read of the store may take nearly as long as
-    /// the lease that it grants.
+    /// Returns the timeout of [`Action::Read`](super::Action::Read), which asks who the leader is.
+    ///
+    /// Reading the store may take nearly a whole lease if nftables enforces the lease
+    /// (`has_fence`). The kernel's minimum address lifetime then no longer makes a late response
+    /// useless.
     pub fn read_timeout(&self, has_fence: bool) -> Duration {
         match self.source == Source::Key && has_fence {
             true => self
@@ -123,7 +127,7 @@ impl FollowerParams {
         })
     }
 
-    /// Returns the interval for polling a Patroni that is expected to report soon that it leads.
+    /// Returns how often to poll Patroni's API while this host is expected to become the leader.
     pub(super) fn alert(&self) -> Duration {
         self.at_most(ALERT_INTERVAL)
     }

@@ -6,7 +6,7 @@ use alloc::string::String;
 /// Which member leads, according to one read.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Seen {
-    /// This host leads. The index changes if any other host has led in between.
+    /// This host leads. If two reads return the same `index`, no other host has led between them.
     Own { index: u64 },
     /// Another host leads. Its name is `None` if the read went to Patroni's API, which does not
     /// report it.
@@ -26,8 +26,8 @@ pub struct Answer {
     pub is_primary: bool,
     pub is_paused: bool,
     pub is_unlocked: bool,
-    /// A number that identifies when the member's PostgreSQL was started. Patroni restarts a
-    /// primary to demote it, so a demotion always changes this number.
+    /// Identifies the current run of the member's PostgreSQL, by its start time. It reveals a
+    /// demotion between two polls, because Patroni restarts a primary to demote it.
     pub run: u64,
 }
 
@@ -40,8 +40,9 @@ impl Answer {
         self.status == 503
     }
 
-    /// Returns whether the member is an unpaused primary that knows of no leader, and so must
-    /// either retake the leader key or step down.
+    /// Returns whether the member still runs as a primary although it sees no leader key. Patroni
+    /// must then retake the key or demote it. Returns `false` in pause mode, where that is not
+    /// required.
     pub(super) const fn is_primary_without_key(&self) -> bool {
         self.denies_leader() && self.is_primary && self.is_unlocked && !self.is_paused
     }

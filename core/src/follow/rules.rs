@@ -1,4 +1,5 @@
-//! Pure: the names of a follower's rules, so that the simulation can break them one by one.
+//! Pure: lists the safety rules of Patroni mode. The simulation disables one at a time, to check
+//! that it detects the resulting bug.
 
 /// A safety rule of the follower. Breaking one can give two hosts a lease at the same time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

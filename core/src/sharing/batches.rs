@@ -15,11 +15,10 @@ use crate::election::time::Timestamp;
 pub(super) const READS: usize = 3;
 pub(super) const OTHERS: usize = 6;
 
-/// The maximum number of overdue requests that do not count towards a limit on requests in flight.
+/// How many overdue requests may be in flight on top of a concurrency limit.
 ///
-/// A request is overdue if a group has given up waiting for it and made the same call again. It may
-/// just be slow, so its response is still used. But it may also never complete, so it must not
-/// block other requests.
+/// A request is overdue once its caller has given up and retried. Its response is still used if it
+/// arrives. But it may never arrive, so the request must not block others.
 pub(super) const OVERDUE: usize = 8;
 
 /// A request in flight, with the calls that are waiting for its response.
@@ -40,8 +39,8 @@ pub(super) struct PendingRead {
 }
 
 impl Sharing {
-    /// Returns the next request to send, if any. Queue all calls of the same instant before calling
-    /// this, so that they are combined.
+    /// Returns the next request to send, if any. Queued calls are combined into one request, so
+    /// first queue every call that is ready.
     pub fn next_batch(&mut self) -> Option<Batch> {
         let in_flight = |kind: fn(&InFlight) -> bool| {
             self.in_flight.values().filter(|calls| kind(calls)).count()

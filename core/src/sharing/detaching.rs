@@ -27,7 +27,7 @@ const TRIES: u32 = 3;
 /// How long a failed attempt to detach is postponed, unless the group requests it again earlier.
 const PAUSE: Duration = Duration::from_secs(1);
 
-/// The timeout of the requests that detach a group which has already ended.
+/// The timeout of each request that releases a stopped group's keys from a shared session.
 pub(super) const DETACH_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Debug, Default)]
@@ -46,17 +46,13 @@ pub(super) struct PendingDetaches {
 pub(super) struct Detach {
     group: LocalGroupId,
     session: SessionId,
-    /// The call in which the group asked to end its use of the shared session. It is answered once
-    /// the session is confirmed not to hold the group's lock.
-    ///
-    /// `None` if no call is waiting, for example because the daemon noticed by itself that an old
-    /// session still holds that lock.
+    /// The request to answer once `session` is confirmed not to hold the group's lock. `None` if
+    /// nobody is waiting, for example because the daemon started this cleanup by itself.
     waiting_call: Option<Ticket>,
     timeout: Duration,
     tries: u32,
-    /// Whether the transaction should also delete the key that advertises this host as a candidate.
-    /// Starts as true. If the store's ACL denies the transaction, it is retried with this set to
-    /// false.
+    /// Whether to delete this host's candidate key along with releasing the lock. Starts as `true`,
+    /// and is cleared for a retry if the store's ACL denies the write.
     registered: bool,
 }
 
@@ -107,7 +103,7 @@ impl PendingDetaches {
         self.in_flight.len() + self.postponed.len()
     }
 
-    /// Returns the detach in progress for this group and session, if there is one.
+    /// Returns the running attempt to release `group`'s keys from `session`, if any.
     fn in_flight(&mut self, group: LocalGroupId, session: &SessionId) -> Option<&mut Detach> {
         if !self.is_detaching(group) {
             return None;
@@ -159,13 +155,12 @@ impl Sharing {
         self.step(detach, Call::Read);
     }
 
-    /// Frees the group's lock if it is stuck on a session that only other groups of this process
-    /// use. Those groups keep the session alive, so the lock would otherwise stay held forever.
-    /// Call this whenever `session` is seen holding the group's lock.
+    /// Releases the group's lock if its holder, `session`, is used only by other groups of this
+    /// process. They keep renewing the session, so the lock would never expire. Call this whenever
+    /// a session is seen holding the group's lock.
     ///
-    /// A lock can get stuck like this for three reasons: the group used the session earlier under
-    /// another [`LocalGroupId`]; the group used it in the previous process; or the store applied an
-    /// old request very late.
+    /// Such a lock may be left from the previous process, or from when the group had another
+    /// [`LocalGroupId`]. The store may also have applied an old request very late.
     pub(super) fn detach_foreign(
         &mut self,
         group: LocalGroupId,
@@ -223,7 +218,7 @@ impl Sharing {
                     return;
                 };
                 if self.sessions.may_destroy(group, &session) {
-                    // All other groups have left the session meanwhile, so this group destroys it.
+                    // No other group uses the session any more, so destroy it.
                     let class = self.classes.get(&group).copied();
                     let call = Call::DestroySession(session);
                     self.shared_calls
@@ -252,10 +247,9 @@ impl Sharing {
         }
     }
 
-    /// Queues the next read or write that is needed to detach a group from a shared session.
+    /// Queues the next store request for releasing a group's keys from a shared session.
     ///
-    /// The request gets a ticket of its own, separate from that of the group's call which started
-    /// the detaching. So it still runs if the group cancels that call.
+    /// The request gets a new id, so that it still runs if the group cancels its original call.
     fn step(&mut self, detach: Detach, call: Call) {
         let ticket = Ticket(self.number());
         match call == Call::Read {

@@ -57,7 +57,7 @@ impl PendingCalls {
         }
     }
 
-    /// Returns how many of a group's pending calls are changes.
+    /// Returns how many writes to its keys (`Call::Change`) the group has pending.
     pub(super) fn changes_of(&self, group: LocalGroupId) -> usize {
         let own = self.of(group).filter_map(|ticket| self.get(ticket));
         own.filter(|pending| matches!(pending.call, Call::Change(_)))

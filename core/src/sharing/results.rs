@@ -7,9 +7,9 @@ use super::{SessionClass, Sharing, Ticket};
 use crate::election::call::{Answer, Call, Change, Failure, FailureKind};
 use crate::election::time::Timestamp;
 
-/// How long to cache the store's refusal to create a session because of a missing or critical
-/// health check. Every group without a session retries once a second. The cache lets one request
-/// answer all the groups that would share the session, instead of each sending its own.
+/// How long to cache the error when a missing or critical health check prevents session creation.
+/// Without the cache, every group that lacks a session would send its own failing request once a
+/// second.
 const REFUSAL_LASTS: Duration = Duration::from_millis(500);
 
 impl Sharing {
@@ -20,8 +20,8 @@ impl Sharing {
         (now.since(*at) < REFUSAL_LASTS).then(|| failure.clone())
     }
 
-    /// Delivers the result of a read or a change to its call, and records what the result shows
-    /// about the sessions.
+    /// Handles the store's response to a read or write: updates what is known about the sessions,
+    /// and passes the result to the caller.
     pub(super) fn completed(
         &mut self,
         now: Timestamp,
@@ -56,10 +56,9 @@ impl Sharing {
                 Err(failure),
             ) if failure.kind == FailureKind::Held => {
                 self.sessions.all_may_live();
-                // The group could not advertise this host as a candidate, because the key for that
-                // is locked by another session. Only this host writes that key, so the culprit may
-                // be one of our own sessions: one that this group has stopped using, but other
-                // groups keep alive. If there is such a session, make it give up this group's keys.
+                // This host's candidate key is locked by another session. Only this host writes
+                // that key, so the holder may be an old session of ours that other groups keep
+                // alive. If there is one, release this group's keys from it.
                 if let Some(session) = self.sessions.others(group) {
                     self.detach(group, session, None, timeout);
                 }
@@ -106,9 +105,9 @@ impl Sharing {
                 if let Some(class) = class.filter(|_| failure.kind.is_about_check()) {
                     self.refusals.insert(class, (now, failure.clone()));
                 }
-                // The missing check may be this daemon's liveness check, so register it again. The
-                // Consul agent may have restarted, or removed the service as dead while there was
-                // no session.
+                // Consul refused the session because a health check does not exist. That may be the
+                // daemon's own liveness check, so have it registered again. The agent can lose it
+                // by restarting, or by deregistering our service as dead while we had no session.
                 if let FailureKind::CheckMissing | FailureKind::CheckRemoved = failure.kind
                     && let Some(service) = service
                 {
@@ -138,8 +137,8 @@ impl Sharing {
                 if let (Some(service), Ok(_)) = (service, result) {
                     service.record_registration(*leads);
                 }
-                // Forget that the store recently refused to create a session. The cause may have
-                // been that this check was missing, so the next attempt may succeed.
+                // Session creation may have failed only because the daemon's liveness check was not
+                // registered. Drop the cached error, so that the next attempt reaches the store.
                 if let Some(class) = class {
                     self.refusals.remove(&class);
                 }

@@ -12,8 +12,9 @@ use crate::election::call::{Answer, Failure, FailureKind};
 use crate::election::session::SessionId;
 use crate::election::time::Timestamp;
 
-/// For how long one group's renewal of a session also serves the other groups; capped at half of
-/// the renewal's timeout. This is safe because a session is renewed long before its TTL ends.
+/// After a session is renewed, further renewals within this time succeed without a request to the
+/// store. That is safe because sessions are renewed long before their TTL ends. If half of the
+/// renewal's timeout is shorter, that applies instead.
 const FRESH: Duration = Duration::from_secs(1);
 
 /// How long a session's renewals may be skipped, while other sessions with the same settings are
@@ -47,9 +48,9 @@ pub(super) struct SessionPool {
     /// The pairs of a group and a session that it must never be given again, because it has left
     /// the session or sent a release with it.
     spent: BTreeSet<(LocalGroupId, SessionId)>,
-    /// Each pair is a group and a shared session with which that group has successfully released or
-    /// handed over its lock. The session no longer holds any key of that group. So when the group
-    /// stops using the session, no cleanup request is needed.
+    /// Records which groups have released or handed over their lock, and with which session. That
+    /// session holds none of the group's keys, so the group can stop using it without a cleanup
+    /// request.
     cleanly_left: BTreeSet<(LocalGroupId, SessionId)>,
     made: u64,
     /// The most recent sessions whose destruction the store has confirmed. Only a restore of the
@@ -60,18 +61,18 @@ pub(super) struct SessionPool {
 #[derive(Debug)]
 struct SharedSession {
     class: SessionClass,
-    /// Whether the session is bound to the daemon's liveness check. `None` if that is unknown,
-    /// because this process did not create the session, but inherited it or looked it up by name.
+    /// Whether the session is bound to the daemon's liveness check, or `None` if this process did
+    /// not create the session.
     ///
-    /// Such a session is never assigned to an additional group. The previous process may have used
-    /// it to send a release of that group's lock, and the release could still take effect.
+    /// With `None`, no further group may join the session. The previous process may still have a
+    /// release in flight, which could unlock a lock that the joining group acquires.
     liveness: Option<bool>,
     /// The groups that still use this session.
     users: BTreeSet<LocalGroupId>,
     /// How many groups have ever used this session.
     joined: usize,
-    /// The trigger keys of the groups that used this session and have ended. Such a group may come
-    /// back under another [`LocalGroupId`], and must not be given the session again.
+    /// The stopped groups that must never be given this session again. They are identified by their
+    /// lock key (the trigger key), because a restarted group gets a new [`LocalGroupId`].
     barred: BTreeSet<Arc<str>>,
     /// A sequence number that is higher for newer sessions.
     number: u64,
@@ -92,8 +93,8 @@ impl SessionPool {
         self.keys.insert(group, key.into());
     }
 
-    /// Records that these groups use a session. `liveness` is `None` unless this process has just
-    /// created the session.
+    /// Records that these groups use a session. `liveness` says whether the session is bound to the
+    /// daemon's Consul health check. It is `None` unless this process has just created the session.
     pub(super) fn join(
         &mut self,
         session: &SessionId,
@@ -167,9 +168,9 @@ impl SessionPool {
         shared.gone
     }
 
-    /// Returns whether this group knows of every request that was ever sent for its lock with this
-    /// session. False if a previous process, or an earlier group with the same trigger key, may
-    /// have sent requests that are still in flight.
+    /// Returns whether only this group can have sent requests for its lock with `session`. If not,
+    /// a previous process or an earlier group with the same trigger key may still have some in
+    /// flight.
     pub(super) fn knows_all_calls(&self, group: LocalGroupId, session: &SessionId) -> bool {
         let known = self.sessions.get(session).zip(self.keys.get(&group));
         known.is_some_and(|(shared, key)| shared.liveness.is_some() && !shared.barred.contains(key))
@@ -262,8 +263,8 @@ impl SessionPool {
         if let Some(shared) = self.sessions.get_mut(session) {
             shared.gone = true;
         }
-        // Whatever ended this session may have ended the others too, so do not reuse their last
-        // renewals.
+        // Whatever ended this session may have ended the others too. Forget when they were last
+        // renewed, so that their next renewal really asks the store.
         for shared in self.sessions.values_mut() {
             shared.renewed_at = None;
         }
@@ -278,15 +279,15 @@ impl SessionPool {
         }
     }
 
-    /// Records that a session was seen holding a lock. If it is remembered as destroyed, the store
-    /// was restored from a snapshot, so that record is dropped.
+    /// Marks a session as alive, because it was seen holding a lock. Even a destroyed session can
+    /// come back, if the store is restored from a snapshot.
     pub(super) fn lives(&mut self, session: &SessionId) {
         self.ended.retain(|ended| ended != session);
     }
 
-    /// Clears the list of sessions that are known to be destroyed, because it can no longer be
-    /// trusted. Called when the store reports that some unidentified session of this host is still
-    /// alive. After a restore from a snapshot, that could be any session on the list.
+    /// Forgets which sessions were destroyed, because restoring the store from a snapshot may have
+    /// revived any of them. Called when a key of this host turns out to be locked, and the store
+    /// does not say by which session.
     pub(super) fn all_may_live(&mut self) {
         self.ended.clear();
     }
@@ -295,8 +296,8 @@ impl SessionPool {
         self.ended.contains(session)
     }
 
-    /// Removes a group that has ended. Returns the sessions that it still shares with other groups,
-    /// and must detach from. A session that no other group uses expires by itself.
+    /// Removes a stopped group, and returns those of its sessions that other groups keep alive. The
+    /// caller must release the group's keys from them. Its other sessions expire by themselves.
     pub(super) fn depart(&mut self, group: LocalGroupId) -> Vec<SessionId> {
         let key = self.keys.remove(&group);
         let mut kept = Vec::new();

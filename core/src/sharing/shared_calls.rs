@@ -1,7 +1,7 @@
 //! Pure: deduplicates store calls, so that groups which need the same response share one request.
 //!
-//! No lease depends on the response to any of these calls. So a call may join a request that is
-//! already in flight.
+//! A call may join a request that was sent earlier, and so get a slightly stale response. That is
+//! safe because these responses never decide how long a host may keep the VIP.
 
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec;
@@ -36,8 +36,8 @@ pub(super) struct SharedCall {
 impl SharedCall {
     fn serves(&self, call: &Call, group: LocalGroupId, class: Option<SessionClass>) -> bool {
         match (&self.call, call) {
-            // Two creations are equivalent even if their session names differ; the first group's
-            // name is used.
+            // Requests to create a session can be merged even if they ask for different names. The
+            // session gets the name from the first request.
             (
                 Call::CreateSession { liveness, .. },
                 Call::CreateSession {
@@ -117,11 +117,10 @@ impl SharedCalls {
         }
     }
 
-    /// Returns the number of calls in flight, for comparison with the concurrency limit.
+    /// Returns how many calls count towards the concurrency limit.
     ///
-    /// A call is overdue if a group has given up waiting for it and made the same call again.
-    /// Overdue calls may never complete, so they are left out of the count, up to a maximum of
-    /// `spared`.
+    /// Up to `spared` overdue calls are not counted, because they may never complete. A call is
+    /// overdue once its caller has given up and retried.
     pub(super) fn in_flight(&self, spared: usize) -> usize {
         let overdue = self.in_flight.values().filter(|one| one.overdue).count();
         self.in_flight.len() - overdue.min(spared)

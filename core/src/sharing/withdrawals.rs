@@ -23,7 +23,8 @@ use crate::election::session::SessionId;
 
 #[derive(Debug, Default)]
 pub(super) struct Withdrawals {
-    /// For each group, the highest lock index with which it has requested an acquire.
+    /// Each attempt to acquire a lock names the index at which it expects the key to be. This is
+    /// the highest such index that each group has sent.
     acquired_at: BTreeMap<LocalGroupId, u64>,
     /// The groups whose latest write to the store has deleted the key that advertises this host as
     /// a candidate.
@@ -33,16 +34,15 @@ pub(super) struct Withdrawals {
 #[derive(Debug)]
 struct Withdrawal {
     session: SessionId,
-    /// The id of the last call that was made before the store confirmed the deletion of this host's
-    /// candidate key. Only a read with a higher id is certain to show the state after the deletion.
+    /// The newest request id at the time when the deletion of this host's candidate key was
+    /// confirmed. Only a read with a higher id is certain to see the deletion.
     after: Ticket,
     is_confirmed: bool,
 }
 
 impl Withdrawals {
-    /// Records that a group wants to write to the store. The write could make the group's session
-    /// hold one of the group's keys again. So forget any earlier evidence that the session holds
-    /// none.
+    /// Call this before a group writes to the store. The write may lock a key, so the group's
+    /// session can no longer be assumed to hold none of its keys.
     pub(super) fn changing(&mut self, group: LocalGroupId, change: &Change) {
         self.withdrawn.remove(&group);
         if let Change::Acquire { index, .. } = change {
@@ -51,12 +51,11 @@ impl Withdrawals {
         }
     }
 
-    /// Records that this host is no longer a candidate in the group, because the store has deleted
-    /// the key that advertised it. This is the first step in proving that `session` cannot get the
-    /// group's lock.
+    /// Records that the store has deleted this host's candidate key, so that no leader can hand the
+    /// group's lock to `session` any more.
     ///
-    /// Call this only for a session that this process created. The proof must also rule out every
-    /// acquire that is still in flight, and those sent by an earlier process are unknown here.
+    /// Call this only for a session that this process created. Otherwise, an earlier process may
+    /// still have a request in flight that acquires the lock.
     pub(super) fn withdrew(&mut self, group: LocalGroupId, session: SessionId, after: Ticket) {
         let withdrawal = Withdrawal {
             session,

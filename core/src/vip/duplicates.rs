@@ -13,9 +13,8 @@ use core::net::IpAddr;
 
 use crate::election::status::Occupant;
 
-/// Controls the probing of a VIP that the leader has not added because another machine has it. The
-/// number is used in two ways. The leader probes the VIP at most this many times per lock-delay.
-/// And it adds the VIP once more than this many probes in a row have gone unanswered.
+/// The maximum number of probes per lock-delay for a VIP that another machine is using. The leader
+/// adds that VIP after `REPEATS + 1` unanswered probes in a row.
 pub const REPEATS: u32 = 4;
 
 /// The result of probing one VIP.
@@ -74,9 +73,9 @@ impl Duplicates {
         let all_answer = replies.iter().all(|(_, reply)| *reply != Reply::Silence);
         let found = holders(replies, counts_unknown_hosts && all_answer).next();
         if self.has_probed() {
-            // This probe was meant to precede the takeover, but finished after this host became the
-            // leader. Only add the conflicts that it found, and do not clear any, since that could
-            // let the leader add a VIP that is in use.
+            // This probe started on a standby, but the host has since become the leader. Record the
+            // conflicts that it found, but clear none: the leader might then add a VIP that is in
+            // use.
             self.remember(replies);
         } else if found.is_some() || are_all_held(replies) {
             // The replying machine delays the takeover of the whole group, or has all of its VIPs.
@@ -116,8 +115,7 @@ impl Duplicates {
         });
     }
 
-    /// On a standby, adopts the leader's list of the VIPs that other machines have, replacing this
-    /// host's own list.
+    /// On a standby, replaces the known address conflicts with those that the leader reports.
     pub(crate) fn follow_leader(&mut self, reported: &[(IpAddr, [u8; 6])]) {
         if !self.has_probed() {
             let taken = reported

@@ -24,9 +24,9 @@ pub const MAX_ADDRESSES: usize = 8;
 /// The maximum number of machines whose replies to one probe are recorded.
 pub const MAX_MACHINES: usize = 256;
 
-/// The number of the last probe round that may send ARP or NDP requests to confirm a ping reply. A
-/// machine counts as having the VIP only if it answers both. More than one attempt is needed
-/// because a frame may be lost, or the VIP may be moving between two hosts.
+/// For how many rounds a probe may try to confirm a ping reply with ARP or NDP. A machine counts as
+/// having the VIP only after that confirmation. One round is not enough, because a frame may be
+/// lost or the VIP may be moving between hosts.
 const LAST_CHANCE: u32 = 3;
 
 type Mac = [u8; 6];
@@ -42,7 +42,7 @@ pub enum ReplyKind {
     AsHost,
 }
 
-/// The requests that one round sends for a VIP, in addition to pinging the VIP.
+/// A probe pings each VIP in several rounds. This says what else to send for one VIP in one round.
 #[derive(Clone, Copy, Debug)]
 pub struct RoundRequests {
     /// Whether to send an ARP or NDP request for the VIP.
@@ -55,8 +55,8 @@ pub struct RoundRequests {
 #[derive(Debug)]
 pub struct HolderProbe {
     all: Vec<VipReplies>,
-    /// The machine that answered for a VIP in the previous probe, and that has kept this host from
-    /// taking over so far.
+    /// The machine that is blocking this host's takeover, because it answered for a VIP in the
+    /// previous probe.
     last: Option<Occupant>,
     rounds: u32,
     is_over: bool,
@@ -169,9 +169,8 @@ impl HolderProbe {
             .is_some_and(|last| self.all.iter().any(|vip_replies| has(last, vip_replies)))
     }
 
-    /// Returns whether the machine really has one of the VIPs: it has answered both a ping and ARP
-    /// or NDP for that VIP. Once that is established, either kind of reply shows that it has
-    /// another VIP too.
+    /// Returns whether the machine has answered both a ping and ARP or NDP for the same VIP, which
+    /// proves that it has that VIP. For the other VIPs, one reply from this machine is then enough.
     fn is_holder(&self, mac: &Mac) -> bool {
         let mut all = self.all.iter();
         all.any(|vip_replies| {
@@ -179,10 +178,10 @@ impl HolderProbe {
         })
     }
 
-    /// Returns the VIPs for which the next round must send an ARP or NDP request.
+    /// Returns the VIPs to query with ARP or NDP in the next round.
     ///
-    /// A machine that has answered only pings is not yet confirmed to have a VIP. For each such
-    /// machine, the result has one of the VIPs whose ping it answered.
+    /// A ping reply alone does not prove that a machine has a VIP. So for each machine that has
+    /// answered only pings, one of the VIPs that it answered for is queried.
     fn unconfirmed(&self) -> BTreeSet<IpAddr> {
         let machines = self.all.iter().flat_map(|vip_replies| &vip_replies.by_ping);
         machines

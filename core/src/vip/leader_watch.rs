@@ -16,8 +16,8 @@ use crate::election::peer::{Neighbours, Reachability};
 use crate::election::session::SessionId;
 use crate::election::time::Timestamp;
 
-/// Which kind of machine has answered for a VIP, ordered from the weakest to the strongest
-/// evidence.
+/// Who answered a probe of a VIP. The greater the variant, the more surely the reply shows that the
+/// leader is reachable.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Answerer {
     /// No machine has answered.
@@ -115,8 +115,8 @@ impl LeaderWatch {
         self.is_followed = leader.is_some();
     }
 
-    /// Discards the results for the last leader if its session id is `name`. Returns whether they
-    /// were discarded.
+    /// Discards the results of probing the leader's VIPs, if that leader's session id is `name`.
+    /// Returns whether it was.
     pub fn forget(&mut self, name: &str) -> bool {
         let is_forgotten = self.leader.take_if(|last| last.as_str() == name).is_some();
         self.finding.take_if(|_| is_forgotten);
@@ -220,9 +220,9 @@ impl LeaderWatch {
         if is_first {
             self.is_missed = is_surprise && still_answers && has_others || stays_silent;
             self.has_answered |= found.is_ok();
-            // Decide again whether this host is cut off from the network. Skip this after the first
-            // few unanswered probes in a row: they prove nothing yet, so the previous conclusion
-            // stays.
+            // Decide again whether this host is cut off from the network. While only a few probes
+            // in a row have gone unanswered, keep the previous conclusion, because they prove
+            // nothing yet.
             if found != Err(Outcome::Missed) || may_be_cut_off {
                 self.is_isolated = may_be_cut_off && self.shows_dead_port(neighbours);
             }
@@ -230,10 +230,9 @@ impl LeaderWatch {
         let counts = Vec::from_iter(self.served().map(|number| self.records[number].count));
         let verdict = AnswerCount::verdict_of(&counts).filter(|_| !counts.is_empty());
         let before = self.finding.replace((probed.leader.clone(), verdict));
-        // Notify the election if the result has changed. While there is a problem, also repeat the
-        // notification in every round. The election may have discarded an earlier one, because it
-        // accepts the news that this host is cut off only while the leader's heartbeats are
-        // arriving.
+        // Notify the election of a change, and repeat the notification every round while a problem
+        // lasts. The election may have ignored an earlier one: without heartbeats from the leader,
+        // it discards reports that this host is cut off.
         before != self.finding || is_first && (had_problem || self.is_isolated || self.is_missed)
     }
 

@@ -32,9 +32,9 @@ pub struct OtherMachines {
     /// The VIPs that are up on this host.
     up: Vec<IpAddr>,
     duplicates: Duplicates,
-    /// The other hosts' own IP addresses on the VIP's network, as they have published them. Pinging
-    /// these identifies a machine as a host of the group. Its other addresses may not do, because
-    /// an interface in a VRF does not answer for them.
+    /// The regular IP addresses that the group's other hosts have published for the VIP's network.
+    /// A machine that answers a ping to one of them is a host of the group. Addresses on other
+    /// networks are not used, because an interface in a VRF does not answer for those.
     host_addresses: BTreeSet<IpAddr>,
     /// A new leader probes its VIPs in batches. This counts the batches that have been probed, or
     /// needed no probe, since this host became the leader.
@@ -50,8 +50,8 @@ pub struct HolderProbeParams {
     /// The IP addresses of the group's known hosts.
     pub hosts: Vec<IpAddr>,
     includes_unknown_hosts: bool,
-    /// If true, a machine outside the group that has only some of the VIPs does not block the
-    /// takeover. This host then leads, and adds only the VIPs that are free.
+    /// Whether to take over even if a machine outside the group uses some, but not all, of the
+    /// VIPs. This host then adds only the free ones.
     spares_others: bool,
 }
 
@@ -110,9 +110,8 @@ impl OtherMachines {
         &self.removed
     }
 
-    /// Remembers which VIPs are currently up on this host. `reports` has the kernel's last known
-    /// state of each VIP. [`leaves_out`](Self::leaves_out) needs this, because a VIP that must not
-    /// be newly added may still stay if it is already up.
+    /// Records which VIPs are up on this host, from the kernel's last known state in `reports`.
+    /// [`leaves_out`](Self::leaves_out) uses this to avoid taking down a VIP that is already up.
     pub fn record_reports(&mut self, reports: &[Option<VipReport>]) {
         let all = self.addresses.iter().zip(reports);
         self.up.clear();
@@ -187,8 +186,8 @@ impl OtherMachines {
         }
     }
 
-    /// Records the replies to a holder probe. Returns the machine, if any, whose reply keeps this
-    /// host from taking the lock.
+    /// Records which machines answered for the VIPs before a takeover. Returns the machine, if any,
+    /// that keeps this host from taking the lock.
     pub fn old_holder(
         &mut self,
         params: &HolderProbeParams,
@@ -282,9 +281,9 @@ impl OtherMachines {
     ) -> Option<VipReport> {
         let mut report = aggregate::report(reports)?;
         if self.addresses.len() > 1 && leads(desired) {
-            // A new leader adds no VIP until it has probed for address conflicts. Return no report
-            // until that probe has finished. A report would tell the election that the attempt to
-            // add the VIPs is complete, when it has not even begun.
+            // Report nothing while a new leader is still probing for address conflicts. It has
+            // added no VIP yet, and the election would take a report to mean that it has finished
+            // trying.
             (!self.may_withhold || self.duplicates.has_probed()).then_some(())?;
             // Report the group as fenced if nftables covers every VIP that is actually added. A VIP
             // that is deliberately left off cannot answer anyway, and must not make the group lose
@@ -296,8 +295,8 @@ impl OtherMachines {
         Some(report)
     }
 
-    /// Returns whether the VIP at this index is not up and must not be added, because it is
-    /// removed, or another machine has it or may have it.
+    /// Returns whether the VIP at this index is down and must stay down. Either it was removed from
+    /// the group, or another machine may be using it.
     fn stays_off(&self, number: usize, reports: &[Option<VipReport>]) -> bool {
         let is_off = |address: &IpAddr| !self.is_free(*address) || self.is_barred(*address);
         self.addresses.get(number).is_some_and(is_off) && !is_up(&reports[number])

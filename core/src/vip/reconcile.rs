@@ -169,12 +169,11 @@ struct GivenLifetime {
 }
 
 impl GivenLifetime {
-    /// Returns whether the expiry that was last set for the VIP is still right for `lease`. If not,
-    /// the lease's parameters have changed, for example to a shorter lock-delay, and the VIP must
-    /// be refreshed at once.
+    /// Returns whether the VIP's current expiry is still valid for `lease`, whose parameters may
+    /// have changed. If not, the VIP must be refreshed at once.
     ///
-    /// Two things are checked. An nftables deadline for blocking the VIP must be set exactly if the
-    /// lease calls for one. And such a deadline must not be after the end of the lease.
+    /// The VIP and the lease must agree on whether nftables enforces the expiry. If it does, its
+    /// deadline must not be after the end of the lease.
     fn fits(&self, lease: &Lease) -> bool {
         let is_late = || self.ends.is_none_or(|ends| ends > lease.end());
         self.is_fenced == lease.params().is_fenced() && !(self.is_fenced && is_late())
@@ -250,7 +249,8 @@ impl Reconciler {
             .is_some_and(|given_lifetime| given_lifetime.ends.is_none_or(lasts))
     }
 
-    /// Records the kernel state read at `now`, together with the state of the host's own address.
+    /// Records what was read from the kernel at `now`. `own` describes the interface's regular
+    /// (non-VIP) address.
     pub fn record_observed(&mut self, now: Timestamp, seen: Observed, own: OwnAddress) {
         let has_lifetime = self.given_lifetime.is_some();
         if self.restore.record(now, own, has_lifetime, seen.is_held()) {
@@ -405,9 +405,8 @@ impl Reconciler {
         }
     }
 
-    /// Counts `step` against the matching rate limit, if the step repairs a change that another
-    /// program made. There is one limit for adding the VIP again, and one for shortening its
-    /// lifetime again.
+    /// If `step` undoes another program's change to the VIP, counts it against a rate limit.
+    /// Restoring a deleted VIP and correcting an extended lifetime are limited separately.
     fn count_answer(&mut self, now: Timestamp, step: Step) {
         let was = |state| {
             let mut vips = self.seen.iter().flat_map(|seen| &seen.vips);
@@ -481,10 +480,9 @@ impl Reconciler {
                     return lease.end();
                 };
                 let last = lease.last_refresh().max(lease.confirmed_at());
-                // Near the end of a lease, too little time is left to give the VIP a new lifetime.
-                // `last` is the latest time at which that is still possible. If the VIP was
-                // refreshed at or after that time, another refresh would gain almost nothing, so
-                // plan none until the lease is extended.
+                // `last` is the final moment at which the lease has room for a new address
+                // lifetime. Once the VIP has been refreshed that late, plan no further refresh
+                // until the lease is extended.
                 if given_lifetime.at >= last {
                     return lease.end();
                 }
@@ -497,24 +495,21 @@ impl Reconciler {
         }
     }
 
-    /// Returns when to switch the VIP's expiry from its lifetime in the kernel to an nftables
-    /// deadline.
+    /// Returns when nftables should take over from the kernel in enforcing the end of the lease.
     ///
-    /// The kernel removes addresses late, so a lifetime has to end seconds before the lease does.
-    /// nftables can block the VIP at the exact end of the lease. Switching just before the lifetime
-    /// runs out keeps the VIP up for those last seconds.
+    /// The kernel expires addresses late, so the VIP's lifetime must end seconds before the lease.
+    /// nftables is exact, so switching to it keeps the VIP up for those last seconds.
     ///
-    /// Returns `None` if the lifetime already reaches the end of the lease, or if the nftables
-    /// rules are not available.
+    /// Returns `None` if nftables is unavailable, or the lifetime already covers the lease.
     fn fence_at(&self, lease: &Lease, seen: &Observed) -> Option<Timestamp> {
         let works = lease.params().may_end_fenced() && !seen.lacks_fence;
         let ends = self.given_lifetime?.ends?;
         (works && ends < lease.end()).then(|| ends.before(REFRESH_AHEAD))
     }
 
-    /// Returns whether to refresh the VIP with this lifetime: it would keep the VIP for longer, or
-    /// the current lifetime is no longer valid under the lease. Lifetimes are rounded down to whole
-    /// seconds, so a refresh may gain nothing even after the lease was extended.
+    /// Returns whether to replace the VIP's lifetime in the kernel with `lifetime`. That is needed
+    /// if the new one ends later, or the old one violates the lease. Lifetimes are whole seconds,
+    /// so extending the lease does not always yield a later end.
     fn needs_refresh(&mut self, now: Timestamp, lease: &Lease, lifetime: KernelLifetime) -> bool {
         let Some(given_lifetime) = &mut self.given_lifetime else {
             return true;

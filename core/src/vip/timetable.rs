@@ -31,9 +31,10 @@ pub struct Seat {
     pub standbys: u32,
 }
 
-/// Returns the probes that this host must send within one [`ROUND`] after the wall-clock time
-/// `from`, in order. Each item is the delay after `from`, and the index of the VIP to probe.
-/// `seats` has this host's position among the standbys, for each VIP.
+/// Returns this host's probe schedule for one [`ROUND`] from the wall-clock time `from`, as ordered
+/// pairs of delay and VIP index.
+///
+/// Standbys take turns probing each VIP. `seats` says, for each VIP, which turn is this host's.
 pub fn due(seats: &[Seat], slot: Duration, from: Duration) -> Vec<(Duration, usize)> {
     let width = |seat: &Seat| slot * seat.standbys.max(seat.rank + 1);
     let round = seats.iter().map(width).sum::<Duration>().max(ROUND);

@@ -46,18 +46,17 @@ impl Observed {
         if !link.up {
             return Some(Blocker::InterfaceDown);
         }
-        // If another program has put the VIP on this interface, this host must not start to lead.
-        // But a leader that has already added the VIP continues: if it stepped down, that copy
-        // would stay, and the successor would put the VIP on a second host. This also covers a VIP
-        // that this daemon added, but that has lost the tag which marks it as ours.
+        // Do not start leading while the interface has a VIP that is not tagged as ours. A leader
+        // that has already added the VIP carries on, though. Stepping down would leave the untagged
+        // address behind, and the next leader would add a duplicate.
         if !has_lifetime && !self.vips.is_empty() && !self.is_held() {
             return Some(Blocker::Foreign);
         }
         self.lacks_ipv6.then_some(Blocker::Ipv6Disabled)
     }
 
-    /// Returns the kernel's state after it has acknowledged `step`, or `None` if the state must be
-    /// read again.
+    /// Predicts the kernel's state after `step` has succeeded, to save reading it again. Returns
+    /// `None` if it cannot be predicted.
     pub(super) fn after(mut self, step: Step) -> Option<Self> {
         match step {
             Step::Add { prefix, .. } if !self.detects => self.vips.push(ObservedVip {

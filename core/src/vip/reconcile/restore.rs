@@ -12,8 +12,8 @@ use core::time::Duration;
 use super::{POLL_INTERVAL, REFUSED_PAUSE, RETRY_PAUSE};
 use crate::election::time::Timestamp;
 
-/// The reason shown to the operator while this host cannot hold the VIP, because the interface has
-/// lost the host's own address.
+/// Tells the operator that this host cannot hold the VIP because its interface has lost its regular
+/// (non-VIP) address.
 pub(super) const EMPTIED: &str = "the interface has just lost this host's own IP address; if its network connection was taken \
      down, bring it up again";
 
@@ -23,9 +23,8 @@ pub(super) const EMPTIED: &str = "the interface has just lost this host's own IP
 pub struct OwnAddress {
     /// Whether the interface has an own address of the same family as the VIP.
     pub is_there: bool,
-    /// The value of the option `carrier-delay`. If the interface loses the host's regular (non-VIP)
-    /// IP address, the leader waits at least this long before it steps down, as it does after a
-    /// loss of the carrier.
+    /// The `carrier-delay` option. It is also the minimum time that a leader waits before stepping
+    /// down when its interface loses its regular (non-VIP) IP address.
     pub carrier_delay: Duration,
 }
 
@@ -54,12 +53,11 @@ pub(super) struct RestoreWait {
 }
 
 impl RestoreWait {
-    /// Returns whether adding the VIP again must be postponed, because the interface has lost both
-    /// the VIP and the host's regular IP address. Returns `None` if there is no reason to wait, and
-    /// otherwise the stage that the wait has reached.
+    /// After the interface has lost both the VIP and its regular IP address, the VIP is not added
+    /// again at once. Returns the current stage of that delay, or `None` if there is none.
     ///
-    /// The wait eventually times out even if the regular address stays missing. That address may
-    /// have been removed on purpose, and this host may be the only one that can lead.
+    /// The delay ends even if the regular address stays missing. It may have been removed on
+    /// purpose, and this host may be the only one that can lead.
     pub(super) fn wait(&self, now: Timestamp) -> Option<Wait> {
         let since = now.since(self.lost_at.filter(|_| !self.is_up)?);
         match since.checked_sub(self.own.carrier_delay.max(self.lock_delay)) {
@@ -68,8 +66,8 @@ impl RestoreWait {
         }
     }
 
-    /// Returns when to read the kernel's state again during the wait. Polling is needed because
-    /// notifications wake the task only for addresses in the VIP's subnet.
+    /// Returns when to check again whether the interface has got its regular IP address back. This
+    /// needs polling, because notifications wake the task only for addresses in the VIP's subnet.
     pub(super) fn read_at(&self, now: Timestamp) -> Option<Timestamp> {
         Some(match self.wait(now)? {
             Wait::Tolerated => now + RETRY_PAUSE,
