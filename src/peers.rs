@@ -40,9 +40,8 @@ pub enum PeerUpdate {
     /// Another host has sent a datagram. When groups share heartbeats, each group receives only
     /// some of them.
     Received(Received),
-    /// The leader's next heartbeat is overdue. Until now, the group needed no timer, because the
-    /// shared socket monitored the heartbeats. The group must now start its own timer for the
-    /// heartbeat timeout.
+    /// The shared socket has noticed that the leader's heartbeat is overdue. The receiver of this
+    /// event must start a timer for the heartbeat timeout.
     Silence,
     /// The latest heartbeat reply from each host that has promised not to take the lock.
     Vouched(Vec<VoterAnswer>),
@@ -70,8 +69,8 @@ pub trait Peers: Send {
     /// group.
     fn delegate_vouching(&mut self);
 
-    /// Stops the socket from replying to heartbeats on the group's behalf. Returns whether it has
-    /// replied to any, and so promised not to take the lock.
+    /// Turns off automatic replies to the leader's heartbeats. Returns true if any were sent, which
+    /// matters because each reply is a promise not to take the lock for one lock-delay.
     #[must_use]
     fn revoke_delegation(&mut self) -> bool;
 
@@ -88,10 +87,10 @@ pub trait Peers: Send {
     fn next_update(&mut self, leader: Option<SessionId>)
     -> impl Future<Output = PeerUpdate> + Send;
 
-    /// Returns the newest heartbeat from `leader`, if this group has not seen it yet.
+    /// Returns the newest heartbeat from `leader`, unless it has already been delivered.
     ///
-    /// The socket does not wake a group for every heartbeat. So call this before concluding that
-    /// the leader's heartbeats have stopped.
+    /// To save CPU time, some heartbeats are stored without notifying the group's task. Call this
+    /// before concluding that the leader has gone silent.
     fn unheard(&mut self, leader: &SessionId) -> Option<Received>;
 
     /// Returns whether [`next_update`](Self::next_update) will report when this leader's heartbeats stop, so that

@@ -1,4 +1,5 @@
-//! Applier: manages the daemon's privileges, memory locking, child processes and panic handling.
+//! Applier: makes the system calls that manage the daemon's privileges, memory locking, child
+//! processes and panic handling.
 
 pub(crate) mod command;
 pub mod crash;

@@ -105,9 +105,9 @@ async fn change(
     }
     let tombstone_key = removed_key(group, address);
     if !is_retire {
-        // Before allowing the VIP again, delete the key that records it as served by this group.
-        // Another server may have taken the VIP while it was retired, and without that key the
-        // daemons first probe whether it is free.
+        // Another server may have taken the VIP while it was retired. So first delete the store's
+        // record that this group holds the VIP. That makes the daemons check that it is free before
+        // they use it.
         store
             .set_held(group, address, false, REQUEST_TIMEOUT)
             .await?;

@@ -19,8 +19,8 @@ pub(super) const HANDOVER_TIMEOUT: Duration = Duration::from_secs(15);
 /// How long a command waits for a host to become ready, either as a candidate or as a peer that
 /// extends the leader's lease.
 ///
-/// After a handover, that takes half a second. A restarted daemon needs longer: once its old
-/// session has ended, Consul blocks its candidate key for one lock-delay.
+/// A host is ready half a second after a handover. A restarted daemon needs longer, because Consul
+/// does not let it register again until one lock-delay after its old session has ended.
 pub(super) const READY_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The minimum pause between two polls, and therefore the resolution of measured handover times.

@@ -241,11 +241,12 @@ impl PeerSocket {
         }
     }
 
-    /// Suppresses sends to any IP for which `there` reports no carrier.
+    /// Drops outgoing datagrams while the link to their destination is down. The callback `there`
+    /// returns whether the link to an IP has a carrier.
     ///
-    /// Otherwise the kernel would retry ARP or NDP for that peer once a second, and resolve it up
-    /// to a second after the carrier returns. That delay is long enough for the peer to declare
-    /// this host dead.
+    /// Sending on a dead link makes the kernel retry ARP or NDP once a second. That could delay
+    /// traffic for a second after the link returns, long enough for the peer to declare this host
+    /// dead.
     #[must_use]
     pub(crate) fn with_carriers(
         self,
@@ -292,8 +293,9 @@ impl PeerSocket {
         self.open_inbox(secret, Some(interval), InboxState::of(group, true, is_slow))
     }
 
-    /// Opens the inbox of a group in a process that has many groups with the same secret. To save
-    /// CPU time, the group is woken for only some of the leader's heartbeats.
+    /// Opens a handle through which an election group sends and receives datagrams. Only some of
+    /// the leader's heartbeats are delivered to it, which saves CPU time in a process with many
+    /// groups.
     pub fn open_sparse(&self, secret: &Secret, interval: Duration, group: GroupId) -> Inbox {
         self.open_inbox(secret, Some(interval), InboxState::of(group, false, false))
     }

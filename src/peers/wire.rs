@@ -47,7 +47,8 @@ const ID: usize = 16;
 const SIGNED: usize = MAGIC.len() + 2 + ID + 2 * uuid::LENGTH + 8 + 8 + 4;
 const SIGNATURE: usize = 32;
 
-/// The text from which the id of a secret is derived. No datagram begins with it.
+/// The fixed input for deriving a secret's public ID. It differs from the start of every datagram,
+/// so that the ID cannot serve as a datagram's signature.
 const ID_LABEL: &[u8] = b"id of a secret";
 
 /// Identifies the secret that a datagram is signed with, without revealing it.
@@ -91,8 +92,8 @@ impl Key {
         self.id
     }
 
-    /// Writes and signs a datagram for the host that has this secret. Returns `None` if a session
-    /// is not a UUID in lower case.
+    /// Serializes `datagram` and signs it with this key, which must be the recipient's. Returns
+    /// `None` if a session ID in it is not a lowercase UUID.
     pub fn sign(&self, datagram: &Datagram) -> Option<[u8; LENGTH]> {
         let (kind, number, time) = match datagram.message {
             Message::Heartbeat {

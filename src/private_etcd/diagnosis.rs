@@ -141,8 +141,9 @@ impl Unit {
         (shown.get("LoadState") != "not-found").then_some(Self {
             name: name.to_owned(),
             run: match shown.get("ActiveState") {
-                // These units restart indefinitely, so `failed` is not a crash loop: the unit stays
-                // down until an operator starts it.
+                // systemd never gives up restarting these units after a crash, so a crash loop does
+                // not end in `failed`. Treat `failed` as stopped: an operator has to start the
+                // unit.
                 "inactive" | "failed" => RunState::Stopped,
                 _ if has_just_crashed || shown.get("SubState").starts_with("auto-restart") => {
                     RunState::Crashing
@@ -318,8 +319,8 @@ pub(super) fn of_inaccessible_binary(path: &Path, effect: Effect) -> EtcdProblem
     let (word, path) = (shell_word(&path.to_string_lossy()), path.display());
     effect.because(
         format!("the service {ETCD} does not use {path}, because the service's user may not execute it"),
-        // Say "if that is the version you want": while this binary was unusable, the cluster may
-        // have moved to an etcd version that is incompatible with it.
+        // Ask the operator to check the version first. While this binary was unusable, the cluster
+        // may have moved to an incompatible etcd version.
         format!("if that is the etcd version you want, run `sudo chmod 755 {word}`, and check the directories' permissions with `namei -l {word}`"),
     )
 }

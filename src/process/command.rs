@@ -40,8 +40,8 @@ const REMOVED_VARIABLES: [&str; 11] = [
     "WATCHDOG_USEC",
 ];
 
-/// Allows one start at a time. A start blocks a thread for as long as the disk hangs, and the
-/// number of threads is limited.
+/// Allows only one child process to be spawned at a time. If the disk hangs, each spawn blocks a
+/// thread, and the thread pool is limited.
 static START_PERMIT: Semaphore = Semaphore::const_new(1);
 
 /// After a command exits, a `cat` process is started to drain the output of its background
@@ -178,8 +178,8 @@ impl Drop for Running {
     }
 }
 
-/// Converts a failed exit status to a message that reads on after the option name, such as
-/// `exited with status 1`.
+/// Turns a failed exit status into an error such as `exited with status 1`. The caller prefixes it
+/// with the name of the option that configures the command.
 pub(crate) fn check_exit_status(status: ExitStatus) -> Result<(), String> {
     match (status.code(), status.signal()) {
         (Some(0), _) => Ok(()),

@@ -96,7 +96,8 @@ fn kill_all(commands: &[(Pid, RunId)]) {
     let mut stopped = BTreeSet::new();
     for _ in 0..MAX_SCANS {
         let (processes, known) = (Process::all(), stopped.len());
-        // Older processes cannot be descendants, so their environment is never read.
+        // A process that started before all of the shells cannot descend from them, so skip reading
+        // its environment.
         let of_shells = processes
             .iter()
             .filter(|process| shells.contains(&process.pid));

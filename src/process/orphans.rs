@@ -17,7 +17,8 @@ use vip_base::lock::lock;
 
 use crate::process::privileges;
 
-/// The retry delay when the exited child is one of our own commands, whose caller will reap it.
+/// How long to wait before looking for zombies again, after finding one that the daemon spawned
+/// itself. The task that spawned it will reap it.
 const OWN_COMMAND_DELAY: Duration = Duration::from_millis(10);
 
 /// The retry delay when there is no child process.

@@ -205,10 +205,10 @@ pub(crate) fn missing(manage_vip: bool) -> Result<Vec<String>, Error> {
     Ok(missing)
 }
 
-/// Drops the capabilities of the calling thread, and so those of the programs that it starts.
+/// Drops the capabilities of the calling thread.
 ///
-/// The latter requires a call to [`restrict`] or [`forbid_new`] before: then a program started by
-/// root gets no more capabilities than the thread that starts it (capabilities(7), no_new_privs).
+/// Call [`restrict`] or [`forbid_new`] first. Otherwise a program that the thread starts as root
+/// regains capabilities (see `no_new_privs` and capabilities(7)).
 ///
 /// # Errors
 ///

@@ -277,8 +277,8 @@ impl<'a> Etcd<'a> {
     }
 }
 
-/// Describes why a request failed, adding the likely cause of TLS errors on a site set up by
-/// `init`.
+/// Describes why an etcd request failed. For TLS errors, adds the likely cause, assuming that the
+/// `init` command issued the certificates.
 pub(super) fn cause(error: &anyhow::Error) -> String {
     let why = error.root_cause().to_string();
     if why.contains("UnknownIssuer") {

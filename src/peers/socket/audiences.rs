@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 
 use vip_core::election::session::SessionId;
 
-/// For each leader's session, the subscribed inboxes by inbox number.
+/// The subscribers to each leader's heartbeats. The outer key is the leader's session ID, and the
+/// inner key is the subscriber's serial number.
 #[derive(Debug)]
 pub(super) struct Audiences<T>(BTreeMap<SessionId, BTreeMap<u64, T>>);
 

@@ -13,7 +13,8 @@ use nix::sys::socket::MsgFlags;
 use vip_base::lock::lock;
 use vip_core::election::candidate::GroupRead;
 
-/// The hosts that have answered a heartbeat since the last datagram to them.
+/// The peers known to be reachable. A peer is added when it replies to a heartbeat, and removed
+/// when we next send to it.
 #[derive(Debug, Default)]
 pub(super) struct Confirms(Mutex<BTreeSet<IpAddr>>);
 

@@ -13,7 +13,7 @@ use vip_core::election::time::Timestamp;
 pub(super) struct Delegation {
     is_delegated: bool,
     is_used: bool,
-    /// The request ID of the last heartbeat that the socket replied to for the group.
+    /// The request ID of the last heartbeat that was answered automatically.
     answered: Option<u64>,
     /// When the heartbeat in `answered` arrived.
     answered_at: Option<Timestamp>,
@@ -28,11 +28,11 @@ impl Delegation {
         self.is_delegated
     }
 
-    /// Handles a heartbeat from the leader. Returns true if the socket replies to heartbeats for
-    /// this group, so that the group's task need not be woken.
+    /// Returns whether automatic heartbeat replies are on, in which case the group's task need not
+    /// be woken.
     ///
-    /// If so, also records that this heartbeat was answered. A `request_id` of 0 means that the
-    /// leader wants no reply, so nothing is recorded.
+    /// While they are on, this also records the heartbeat as answered, unless `request_id` is 0 (no
+    /// reply wanted).
     pub(super) const fn answer(&mut self, request_id: u64, came_at: Timestamp) -> bool {
         if self.is_delegated && request_id != 0 {
             self.is_used = true;
@@ -50,8 +50,8 @@ impl Delegation {
         self.answered_at
     }
 
-    /// Stops the socket from replying to heartbeats for the group. Returns whether it has replied
-    /// to any, and so promised that the group will not take the lock.
+    /// Turns off automatic heartbeat replies. Returns true if any were sent, which matters because
+    /// each reply is a promise not to take the lock for one lock-delay.
     pub(super) fn take_back(&mut self) -> bool {
         self.is_delegated = false;
         std::mem::take(&mut self.is_used)

@@ -20,8 +20,8 @@ use super::{LONGEST_SPARSE_BEAT, PeerSocket, REMEMBERED, Repeat, SentQuery};
 use crate::peers::wire::Key;
 use crate::peers::{PeerUpdate, Received};
 
-/// For how many heartbeat intervals the socket goes on repeating a group's last heartbeat, in case
-/// the next one is late. This applies to groups that normally send one every interval.
+/// For how many intervals a group's last heartbeat is resent to peers, in case the group is late
+/// with the next one. Applies to groups that normally produce one heartbeat per interval.
 const PROMPT_REPEATS: u32 = 5;
 
 /// How many sent and answered `LeaderQuery` datagrams are remembered, so that the groups do not
@@ -33,8 +33,7 @@ const MAX_QUERIES: usize = 2 * GroupRead::MAX_CANDIDATES;
 pub struct Inbox {
     pub(super) socket: PeerSocket,
     pub(super) inside: Arc<InboxState>,
-    /// A serial number that identifies this inbox among those of all groups that share one signing
-    /// secret.
+    /// This inbox's key in `audiences`.
     pub(super) number: u64,
     pub(super) audiences: Arc<Mutex<Audiences<Weak<InboxState>>>>,
     pub(super) listens_to: Option<SessionId>,
@@ -73,10 +72,10 @@ impl Inbox {
         }
     }
 
-    /// Returns this leader's newest heartbeat, unless the group has already received it.
+    /// Returns the newest heartbeat from `leader`, unless it has already been delivered.
     ///
-    /// In a process with many groups, a group gets at most one heartbeat per quarter of the
-    /// heartbeat timeout. `at_once` lifts that limit.
+    /// In a process with many groups, delivery is rate-limited to four heartbeats per heartbeat
+    /// timeout. Set `at_once` to bypass the rate limit.
     fn take_heartbeat(&mut self, leader: &SessionId, at_once: bool) -> Option<Received> {
         let beats = lock(&self.heartbeats);
         let Received {
@@ -101,9 +100,9 @@ impl Inbox {
         self.last = Some((leader.clone(), incoming.sequence, *came_at));
         let mut received = beats.get(leader)?.received.clone();
         drop(beats);
-        // If the socket has already replied to this heartbeat for the group, clear its request ID,
-        // so that the group does not reply again. Each reply promises not to take the lock for a
-        // while, so a second one would delay a takeover.
+        // Do not reply twice to one heartbeat: if an automatic reply has been sent, mark the
+        // heartbeat as needing none. Each reply is a promise not to take the lock for a while, so a
+        // second reply would delay a takeover.
         if lock(&self.inside.delegation).has_answered(request) {
             received.datagram.message = Message::Heartbeat {
                 heartbeat_timeout: patience,
@@ -154,9 +153,8 @@ impl Inbox {
         }
     }
 
-    /// Sends the reply to a peer's `LeaderQuery`, which asks how long ago this host received the
-    /// leader's last heartbeat. Does nothing if another group in this process has already replied
-    /// to that query.
+    /// Tells a peer how long ago this host last heard from the leader, in reply to a `LeaderQuery`.
+    /// Several groups in this process can receive the same query, so duplicate replies are dropped.
     fn answer(&self, contact: &Contact, request: u64, answer: &Datagram) {
         let route = (contact.address, contact.secret, answer.leader.clone());
         let one = (route, request);
@@ -202,18 +200,17 @@ impl Inbox {
             }
         }
         let route = (contact.address, contact.secret, datagram.from.clone());
-        // The socket's task resends this heartbeat every `interval`, so that the group does not
-        // have to. `until` is when it stops, and must be later than the group's next heartbeat. In
-        // a process with many groups, each group sends less often, so `until` is later.
+        // A background task resends this heartbeat every `interval`, and stops at `until`. Leave
+        // enough time for the group to supply its next heartbeat. That takes longer in a process
+        // with many groups.
         let until = match self.inside.is_prompt {
             true => now + interval * PROMPT_REPEATS,
             false => now + interval + (LONGEST_SPARSE_BEAT * 2).max(interval),
         };
         let mut repeats = lock(&self.socket.repeats);
-        // All groups of a session share one periodic heartbeat per peer. A heartbeat normally asks
-        // for a reply, which extends the leader's lease. A group whose lease has expired sends
-        // heartbeats that do not ask. Ignore those while the shared heartbeat asks for replies,
-        // because the other groups still need them.
+        // Never replace a periodic heartbeat that requests a reply with one that does not. Several
+        // election groups share the heartbeat. A group whose lease has expired wants no replies,
+        // but the other groups still need replies to extend their leases.
         let should_query = |incoming: &Datagram| {
             matches!(
                 incoming.message,
@@ -263,8 +260,8 @@ impl Inbox {
             }
             let received = lock(&self.inside.queue).pop_front();
             if let Some(received) = received {
-                // A peer asks when we last heard the leader. First give the group the newest
-                // heartbeat, if it has not seen it, so that its answer is up to date.
+                // A `LeaderQuery` asks when we last heard from the leader. Deliver any pending
+                // heartbeat ahead of the query, so that the reply is up to date.
                 if received.datagram.message == Message::LeaderQuery
                     && let Some(beat) = self.take_heartbeat(&received.datagram.leader, true)
                 {
@@ -283,14 +280,14 @@ impl Inbox {
         }
     }
 
-    /// Returns whether [`next_update`](Self::next_update) will report when this leader's heartbeats stop. It will
-    /// not if the group is woken for every heartbeat.
+    /// Returns whether [`next_update`](Self::next_update) will report it when the heartbeats of
+    /// `leader` stop. If not, the caller must detect that with its own timer.
     pub fn reports_silence_of(&self, leader: &SessionId) -> bool {
         let sleeps = !self.inside.is_prompt || lock(&self.inside.delegation).is_delegated();
         let beats = lock(&self.heartbeats);
-        // A leader whose lease has expired keeps sending heartbeats, but stops asking for replies.
-        // The group may have to replace such a leader. The socket only detects missing heartbeats,
-        // so in this case the group must use its own timer.
+        // A leader whose lease has expired keeps sending heartbeats, but with `vouch_request: 0`.
+        // It may need replacing even though it never goes silent. The socket only detects silence,
+        // so the group has to run its own timer.
         let counts = |beat: &LatestHeartbeat| {
             let message = beat.received.datagram.message;
             !self.inside.is_prompt
@@ -313,8 +310,8 @@ impl Inbox {
         lock(&self.socket.reading).has_gone_on_since(then, clock::now())
     }
 
-    /// Returns the newest heartbeat from `leader`, if this group has not seen it yet. To save CPU
-    /// time, the socket stores some heartbeats without waking the group's task.
+    /// Returns the newest heartbeat from `leader`, unless it has already been delivered. One may be
+    /// pending because, to save CPU time, not every heartbeat wakes the group's task.
     pub fn unheard(&mut self, leader: &SessionId) -> Option<Received> {
         self.take_heartbeat(leader, true)
     }

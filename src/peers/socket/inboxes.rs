@@ -55,7 +55,7 @@ pub(super) struct SharedInboxes {
 #[derive(Debug)]
 pub(super) struct LatestHeartbeat {
     pub(super) received: Received,
-    /// When the groups were last woken for a heartbeat of this leader.
+    /// When a heartbeat from this leader last woke the groups' tasks. Not every heartbeat does.
     pub(super) woken_at: Timestamp,
     /// Whether the groups have been notified that the leader's next heartbeat is overdue.
     pub(super) is_missed: bool,

@@ -69,8 +69,8 @@ impl Listeners {
         };
     }
 
-    /// Returns the session with which this host was last the leader, and the hosts to which it has
-    /// recently sent heartbeats. Returns `None` if there are no such hosts.
+    /// Returns the session ID that this host last used as leader, and the recent recipients of its
+    /// heartbeats. Returns `None` if there are no recent recipients.
     pub(crate) fn now(&self, now: Timestamp) -> Option<(SessionId, Vec<Contact>)> {
         let mut inside = lock(&self.inside);
         inside.hosts.retain(|_, at| now.since(*at) < RETENTION);

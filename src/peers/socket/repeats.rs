@@ -1,4 +1,5 @@
-//! Driver: repeats a leader's heartbeat, once for all groups of its session.
+//! Driver: periodically resends a leader's heartbeat. Election groups that use the same store
+//! session share one heartbeat.
 
 use std::time::Duration;
 
@@ -21,8 +22,8 @@ pub(super) struct Repeat {
     pub(super) interval: Duration,
     pub(super) sent_at: Timestamp,
     pub(super) until: Timestamp,
-    /// The time until which the heartbeat timeout in `datagram` may not be increased. Several
-    /// groups share this heartbeat, and it must carry the shortest timeout that any of them needs.
+    /// Until this time, the heartbeat timeout in `datagram` can only be lowered. Several groups
+    /// share this heartbeat, so it must carry the shortest timeout that any of them needs.
     pub(super) timeout_kept_until: Timestamp,
 }
 

@@ -29,9 +29,9 @@ const ACCEPTED: Duration = Duration::from_secs(60);
 /// How long to wait for other groups with the same secret, so that they reply in one datagram.
 const GATHER: Duration = Duration::from_millis(3);
 
-/// Identifies a batch of heartbeat replies that can share one datagram, as
-/// `(leader's address, request ID, is_prompt)`. `is_prompt` tells the leader that it can expect a
-/// reply to every heartbeat. A datagram has only one such flag, so its groups must agree on it.
+/// The key for batching heartbeat replies into one datagram:
+/// `(leader's address, request ID, is_prompt)`. Each of these applies to the whole datagram.
+/// `is_prompt` tells the leader to expect a reply to every heartbeat.
 type Occasion = (SocketAddr, u64, bool);
 
 /// The socket's state for requesting heartbeat replies from voters, and for sending its own.
@@ -124,8 +124,10 @@ impl Vouching {
     }
 }
 
-/// Delivers a peer's heartbeat reply to the groups that it names. The reply's request ID is the
-/// heartbeat's send time. It is not checked here: a group ignores one from the future as forged.
+/// Delivers a peer's heartbeat reply to the groups that it names.
+///
+/// The request ID, which is the heartbeat's send time, is not validated here. Each group discards a
+/// reply as forged if that time is in the future.
 pub(super) fn deliver(inboxes: &SharedInboxes, by: Secret, vouch_reply: &Vouch) {
     let answer = VoterAnswer {
         by,
@@ -222,8 +224,7 @@ impl Inbox {
         lock(&self.inside.delegation).take_back()
     }
 
-    /// Returns the arrival time of the last heartbeat that the socket replied to on the group's
-    /// behalf.
+    /// Returns when the last automatically answered heartbeat arrived.
     pub(crate) fn vouched_at(&self) -> Option<Timestamp> {
         lock(&self.inside.delegation).answered_at()
     }

@@ -22,7 +22,7 @@ use vip_core::election::session::SessionId;
 
 use super::{ID, Key, MAGIC, SIGNATURE, SecretId, Signed, VERSION, hmac, take, uuid};
 
-/// The maximum length of a part in bytes. Every network can carry it without fragmentation.
+/// The maximum size in bytes of one datagram of a list, chosen to avoid IP fragmentation.
 pub const LONGEST: usize = 1200;
 
 /// The maximum number of connections listed for one VIP.
@@ -31,7 +31,8 @@ pub(crate) const MAX_CONNECTIONS: usize = 50_000;
 const KIND: u8 = 5;
 const HEAD: usize = 74;
 const PORT: usize = 2;
-/// The header size of a run (the clients of one server port): the port, and the number of clients.
+/// Clients are grouped by server port. This is the size of each group's header, which holds the
+/// port and the number of clients.
 const RUN: usize = 2 * PORT;
 
 /// A client's TCP connection to a VIP.
@@ -43,12 +44,13 @@ pub struct Connection {
     pub client: SocketAddr,
 }
 
-/// The header that every datagram of a connection list carries.
+/// A list of client connections may be split over several datagrams. Each of them carries this
+/// header.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Head {
     /// The session of the leader that sends the list.
     pub from: SessionId,
-    /// Increases from one list of a sender to its next.
+    /// A sequence number, which increases with each new list that the sender produces.
     pub sequence: u64,
     /// The group that the VIP belongs to.
     pub group: GroupId,
@@ -131,7 +133,7 @@ pub fn write(head: &Head, connections: &[Connection]) -> Option<Vec<UnsignedPart
 }
 
 impl UnsignedPart {
-    /// Returns this part's bytes, signed for the host that has `key`.
+    /// Returns the datagram's bytes, signed with the recipient's `key`.
     pub fn sign(&self, key: &Key) -> Vec<u8> {
         let mut bytes = self.0.clone();
         if let Some(id) = bytes.get_mut(MAGIC.len() + 2..MAGIC.len() + 2 + ID) {
@@ -155,13 +157,13 @@ impl<'a> Unverified<'a> {
         (signed.kind == KIND && fits).then_some(Self(signed))
     }
 
-    /// Returns the id of the receiver's secret, as stated in the part.
+    /// Returns the ID of the secret that this datagram claims to be signed with.
     pub(crate) const fn to(&self) -> SecretId {
         self.0.id
     }
 
-    /// Returns the part if it was signed with the secret of this key, and has not been changed
-    /// since.
+    /// Verifies the datagram's signature with `key`, and parses its content. Returns `None` if
+    /// either step fails.
     pub fn open(&self, key: &Key) -> Option<Part> {
         let mut rest = self.0.open(key)?;
         let head = Head {

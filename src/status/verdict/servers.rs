@@ -77,9 +77,9 @@ impl ServerFaults {
         let (mut broken, mut untried) = (BTreeSet::new(), BTreeSet::new());
         for (place, &one) in up.iter().enumerate() {
             for &other in &up[..place] {
-                // If both of these store servers report a lost connection to a peer, treat the link
-                // between them as broken. Do so even if our probe found the port open: the servers
-                // may be rejecting each other's certificates.
+                // Treat the link between two store servers as broken if each reports a lost
+                // connection. An open port does not disprove that: they may be rejecting each
+                // other's certificates.
                 let both_lost_peer =
                     health.disconnected.contains(one) && health.disconnected.contains(other);
                 let link =
@@ -111,8 +111,8 @@ impl ServerFaults {
         self
     }
 
-    /// Returns the faults for the case that none of the servers in `silent` responds. `why` is the
-    /// error message.
+    /// Builds the result for a store that cannot be reached at all. `silent` names its servers, and
+    /// `why` is the error message.
     pub(crate) fn all_unreachable(silent: Vec<String>, why: String) -> Self {
         Self {
             voters: silent.len(),

@@ -59,8 +59,8 @@ pub(crate) fn relies_on<'a>(
         }
     }
     let live = entries.candidates.iter().chain(&entries.witnesses);
-    // Use only the reports of hosts that are currently registered as candidates or witnesses. A
-    // drained host is not, and its last report is stale.
+    // Skip hosts that are no longer registered as candidates or witnesses, such as drained hosts.
+    // Their status reports are stale.
     let reports = Vec::from_iter(live.clone().filter_map(|entry| {
         HostReport::stored(entries, &entry.value)
             .filter(|report| report.session == entry.session.as_str())

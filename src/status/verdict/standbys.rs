@@ -142,12 +142,10 @@ fn failover_time(
         Some(report) => report.beside_raft_leader,
         None => facts.server_on(leader, reports).is_some(),
     };
-    // Decide whether the estimated failover time must include a raft election in the store. It need
-    // not if both of these hold:
+    // Leave the store's Raft election out of the estimated failover time if both of these hold:
     //
-    // - The store's raft leader is not on the host that has the VIP, so they do not fail together.
-    // - The host that has the VIP has peers that extend its lease. Without them, losing the raft
-    //   leader on any machine would take the VIP down.
+    // - The Raft leader and the VIP are on different hosts, so they do not fail together.
+    // - Peers extend the VIP holder's lease, so the VIP stays up if only the Raft leader fails.
     if list.is_some() && !hosts_raft_leader {
         return wait + TAKEOVER_ALLOWANCE;
     }

@@ -201,8 +201,8 @@ fn evaluate_quorum(
     let what =
         format!("{why}; if machine {machine} fails, the quorum is lost and no host can take over");
     let reason = AtRisk.because(Kind::StoreQuorum, what, remedy);
-    // Delay the advice only for a server fault, which may be transient. Waiting does not help if
-    // there are too few servers.
+    // A server fault may be transient, so wait before telling the operator to repair it. Having too
+    // few servers is permanent, so give that advice at once.
     let reason = postpone(reason.if_lost(machine), fault.and(facts.daemon));
     // List an unreachable server first, because a machine that is off also explains a missing
     // standby or missing heartbeats.
@@ -235,8 +235,8 @@ fn not_checked(facts: &VerdictFacts<'_>, why: &str, verdict: &mut Verdict) -> bo
         _ => facts.store.show_servers,
     };
     let reason = Unknown.because(Kind::StoreQuorum, format!("cannot check {what}"), remedy);
-    // If the store lists its servers but shows the state of none, a permission is missing. That
-    // will not clear by itself, so give the repair advice at once.
+    // If the state of every store server is hidden from us, we lack a permission. That will not fix
+    // itself, so tell the operator what to do without the usual delay.
     let may_pass = hidden == 0 || hidden < voters.len();
     let daemon = facts.daemon.filter(|_| may_pass);
     verdict.reasons.push(postpone(reason, daemon));

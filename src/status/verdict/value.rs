@@ -157,7 +157,8 @@ impl Reason {
         self
     }
 
-    /// Returns the reason with each text cut to one line of bounded length, because another host may have written it.
+    /// Returns a copy with every string truncated to one line of limited length. The strings may
+    /// come from another host, so their size cannot be trusted.
     fn bounded(&self) -> Self {
         Self {
             machine: self.machine.as_deref().map(line),
@@ -260,9 +261,9 @@ impl Verdict {
                 .sort_by_key(|reason| (!is_cause(reason), !is_service_unknown(reason)));
             self.drop_risks();
         }
-        // While a newly configured VIP is still being probed, hide the "hosts have different VIPs"
-        // problem. Its advice is to continue the rollout, which must wait until the VIP is known to
-        // be free.
+        // Do not report that hosts have different VIPs while a new VIP is still being probed. That
+        // message tells the operator to configure the VIP on the other hosts, which must wait until
+        // the VIP is known to be free.
         if self.has(Kind::NewAddress) {
             self.hide_symptoms(Kind::NewAddress);
         }
