@@ -47,8 +47,8 @@ pub(crate) struct Wording {
     pub(crate) read_sessions: Option<&'static str>,
     /// The health check options that are available with this store.
     pub(crate) health_checks: &'static str,
-    /// The advice for a leader that has lost its session, as the parts before and after the
-    /// leader's name.
+    /// The advice to show when a leader has lost its session. The leader's name is inserted between
+    /// the two strings.
     pub(crate) restore_access: (&'static str, &'static str),
     /// The advice for a store server that does not respond although its machine is running.
     pub(crate) start_server: &'static str,
@@ -219,21 +219,27 @@ pub(crate) fn store() -> &'static Wording {
     OF_THREAD.get().unwrap_or_else(|| *lock(&CHOSEN))
 }
 
-/// Formats a message from [`vip_core`] with the current store's terms.
+/// Formats a message from [`vip_core`] in the vocabulary of the configured store, Consul or etcd.
 pub(crate) fn of_core(message: &impl Sentence) -> String {
     store().render(message)
 }
 
 impl Wording {
-    /// Returns `intro` followed by the shell command that writes an empty `key`, which must already
-    /// be shell-quoted. Returns an empty string for the private etcd, whose operator has no client.
+    /// Returns `intro` followed by a shell command that sets `key` to an empty value. `key` must
+    /// already be shell-quoted.
+    ///
+    /// Returns an empty string for the etcd cluster that vip-elector sets up itself, since etcdctl
+    /// would connect to a different etcd by default.
     pub(crate) fn put(&self, intro: &str, key: &str) -> String {
         let (command, value) = self.put;
         self.with_own_client(format!("{intro}: {command} {key}{value}"))
     }
 
-    /// Returns `intro` followed by the shell command that deletes `key`, which must already be
-    /// shell-quoted. Returns an empty string for the private etcd, whose operator has no client.
+    /// Returns `intro` followed by a shell command that deletes `key`. `key` must already be
+    /// shell-quoted.
+    ///
+    /// Returns an empty string for the etcd cluster that vip-elector sets up itself, since etcdctl
+    /// would connect to a different etcd by default.
     pub(crate) fn delete(&self, intro: &str, key: &str) -> String {
         self.with_own_client(format!("{intro}: {} {key}", self.delete))
     }

@@ -44,11 +44,11 @@ enum State {
 }
 
 impl State {
-    /// Marks the group as allowed to add its VIPs, and releases its semaphore `permit`.
+    /// Lets this group start adding its VIPs, and releases `permit` for the next group.
     ///
-    /// The permit only staggers the groups' starts. It is not held while the VIPs are added, since
-    /// that may involve a long wait for nftables or a probe. A newly spawned task releases it, so
-    /// all tasks that are ready now run before the next group starts.
+    /// The release happens in a new task, so that tasks that are already runnable go before the
+    /// next group. Holding the permit until the VIPs are added would stall other groups, since
+    /// adding may wait a long time for nftables or a probe.
     fn taken(permit: Option<OwnedSemaphorePermit>) -> Self {
         tokio::spawn(async move { drop(permit) });
         Self::Taken

@@ -146,8 +146,8 @@ impl AnnouncementQueue {
         self.shared.routine_filled.notify_one();
     }
 
-    /// Sends a probe from `source` for other machines that have this host's VIP `address`. Does not
-    /// wait for a reply.
+    /// Asks the network whether another machine also has `address`, one of this host's VIPs.
+    /// `source` is the probe's sender IP. Does not wait for a reply.
     ///
     /// # Errors
     ///

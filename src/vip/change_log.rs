@@ -61,9 +61,9 @@ impl ChangeLog {
         }
     }
 
-    /// Warns when another program has added a second copy of the VIP on this host. The copy is
-    /// harmless while this host leads. But it stays when the VIP moves, so two hosts would answer,
-    /// and only this host can log why.
+    /// Warns if another program has also added the VIP on this host. That address will stay here
+    /// after a failover, and two hosts will then answer for the VIP. The other hosts cannot see the
+    /// cause, so it is logged here.
     fn found_copy(&mut self, seen: &Observed) {
         let foreign = seen.vips.iter().find(|vip| !vip.ours && seen.is_held());
         let copy = foreign.map(|vip| vip.prefix);

@@ -114,9 +114,10 @@ impl ConflictMonitor {
         self.shared.bell(address.is_ipv4()).notify_one();
     }
 
-    /// Returns a channel that reports other machines' announcements of a group's VIPs, so that the
-    /// leader can step down. While the channel is open, this host does not answer them with an
-    /// announcement of its own.
+    /// Subscribes to conflicts on a group's VIPs: the channel yields any other machine that
+    /// announces one, so that the leader can step down.
+    ///
+    /// While the channel is open, this host does not defend the VIP by announcing it again.
     pub(crate) fn pass_claims_on(&self, group: &str) -> mpsc::Receiver<Occupant> {
         let (sender, receiver) = mpsc::channel(1);
         let mut claims = lock(&self.shared.claims);
@@ -149,9 +150,9 @@ impl Shared {
                 self.bell(is_v4).notified().await;
             }
             let listener = match Listener::open(interest) {
-                // Treat every unicast ARP reply as a response to this host, not as an announcement.
-                // An ARP proxy may reply late to an ordinary request that this host sent just
-                // before it added the VIP.
+                // Never treat a unicast ARP reply as another machine announcing the VIP. It may be
+                // an ARP proxy's late reply to a request that this host sent just before adding the
+                // VIP.
                 Ok(listener) => listener.marking_all_answers(),
                 Err(error) => {
                     warn!(
@@ -216,8 +217,9 @@ impl Shared {
         }
     }
 
-    /// Clears a VIP's conflict if the other machine has stopped claiming it. The group then reports
-    /// its newest conflict on another VIP, if any.
+    /// Clears a VIP's address conflict once the other machine has stopped claiming the VIP. If
+    /// other VIPs of the group still have conflicts, the group reports the most recent of those
+    /// instead.
     fn end_conflict(&self, link_address: LinkAddress) {
         let monitored = lock(&self.monitored);
         let mut reported = lock(&self.reported);
@@ -271,8 +273,9 @@ impl Shared {
         }
         let is_mute = self.announcements.is_mute(address);
         let verdict = match lock(&self.monitored).get_mut(&key) {
-            // Another machine has announced the VIP, and the election has asked to be told. This
-            // leader will now step down, so it must not announce the VIP in response.
+            // Another machine has announced the VIP. If the election has subscribed through
+            // `pass_claims_on`, this leader will step down, so do not defend the VIP by announcing
+            // it.
             Some((group, _)) if !is_answer && self.forward_claim(&group.group, claim) => return,
             // A leader that resumes from a pause may hear its successor before removing its own
             // expired VIP. That is no conflict.

@@ -81,7 +81,8 @@ impl ConflictProbes {
         lock(&self.controls).contains_key(&link_address)
     }
 
-    /// Records that the machine `by` replied for this host's own IP, and so is probably a proxy.
+    /// Records that another machine, with the MAC address `by`, answered a probe for this host's
+    /// own IP. That machine is probably an ARP or NDP proxy.
     pub(crate) fn control_answered(&self, link_address: LinkAddress, by: Mac) {
         if let Some(control) = lock(&self.controls).get_mut(&link_address) {
             control.answered_by = Some(by);
@@ -114,8 +115,8 @@ impl ConflictProbes {
         );
         let own = |tables: &Tables| -> BTreeSet<LinkAddress> {
             let own = wanted.iter().filter_map(|(&(interface, _), &vip)| {
-                // Exclude VIPs, which another program may also have added here with a subnet
-                // prefix.
+                // Never pick a VIP as this host's own IP. A VIP can look like a regular address if
+                // another program has added it with a subnet prefix.
                 let is_vip = |own: &IpAddr| link_addresses.contains(&(interface, *own));
                 Some((interface, source::unique(tables, interface, vip, is_vip)?))
             });

@@ -129,8 +129,8 @@ impl AddressFence {
         Self::start(Fence::open)
     }
 
-    /// Returns whether a VIP is in the fence, whichever process added it. Returns false on an
-    /// error.
+    /// Returns whether our nftables rules have an entry for this VIP, even one made by another
+    /// process. Returns false on an error.
     pub(crate) fn has(&self, address: IpAddr) -> bool {
         self.kernel.has(address).unwrap_or(false)
     }
@@ -238,13 +238,12 @@ impl<K: KernelFence> AddressFence<K> {
         lock(&self.leases).entry(link, address).reach(stage);
     }
 
-    /// Sets the time after which nftables drops a VIP's packets. Never blocks.
+    /// Sets the time at which nftables starts to drop a VIP's packets. Never blocks.
     ///
-    /// The election's deadlines arrive here directly. The task that manages the VIP also passes
-    /// deadlines, to other methods, but it may lag behind. So once this method has been called, its
-    /// deadline takes precedence.
+    /// `end` is the lease expiry, straight from the election. It overrides any expiry passed to
+    /// `mute_at` or `extend_lease`, because the task that calls those may lag behind.
     ///
-    /// Returns true if two conditions hold: the kernel has accepted the deadline, and the VIP's
+    /// Returns true if nothing is left to do: the kernel has accepted `end`, and the VIP's
     /// `valid_lft` needs no refresh.
     pub(super) fn set_deadline(&self, address: IpAddr, end: Timestamp) -> bool {
         lock(&self.leases).ordered.insert(address, end);
@@ -255,16 +254,17 @@ impl<K: KernelFence> AddressFence<K> {
                 .is_some_and(|lease| end < lease.covered_until)
     }
 
-    /// Records that the VIP's current `valid_lft` is long enough for any lease that ends before
-    /// `until`. Such a lease can be renewed without refreshing the address.
+    /// Records that the VIP's address lifetime (`valid_lft`) needs no refresh as long as the
+    /// leader's lease expires before `until`.
     pub(super) fn cover(&self, address: IpAddr, until: Timestamp) {
         if let Some(lease) = lock(&self.leases).fenced.get_mut(&address) {
             lease.covered_until = until;
         }
     }
 
-    /// Returns the lease expiry last set by [`set_deadline`](Self::set_deadline), or `None` if restoring the
-    /// fence has failed.
+    /// Returns when the leader's lease on a VIP expires, as last passed to
+    /// [`set_deadline`](Self::set_deadline). Returns `None` if our nftables rules were deleted and
+    /// could not be recreated.
     pub(super) fn election_deadline(&self, address: IpAddr) -> Option<Timestamp> {
         let leases = lock(&self.leases);
         leases
@@ -382,11 +382,12 @@ impl<K: KernelFence> AddressFence<K> {
         is_live
     }
 
-    /// Makes the nftables fence stop dropping a VIP's packets, whichever process registered the
-    /// VIP. Never blocks.
+    /// Deletes a VIP's entry from our nftables rules, so that they no longer drop its packets.
+    /// Never blocks.
     ///
-    /// Call this when the VIP is gone from this host, or must work without the fence. If a saved
-    /// ruleset later brings the VIP's entry back, the entry is removed again.
+    /// Call this when the VIP has left this host, or when nftables should not enforce its lease.
+    /// The entry is deleted even if another process made it, and again if a firewall reload brings
+    /// it back.
     pub(super) fn exempt(&self, address: IpAddr) {
         let mut leases = lock(&self.leases);
         leases.fenced.remove(&address);
@@ -395,8 +396,9 @@ impl<K: KernelFence> AddressFence<K> {
         }
     }
 
-    /// Removes a VIP from the nftables fence, and waits until that has taken effect. If another
-    /// program has added the same IP on this host, it then responds again.
+    /// Stops nftables from dropping a VIP's packets, and waits until the change is applied. This
+    /// matters if another program has added the same IP on this host, since our rules block its
+    /// traffic too.
     pub(crate) async fn unmute(&self, address: IpAddr) {
         let is_exempt = lock(&self.leases).exempt.contains(&address);
         self.exempt(address);

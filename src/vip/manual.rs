@@ -89,8 +89,8 @@ pub(crate) async fn commands(group: &Group, is_source: bool) -> Result<Commands,
     Ok(commands)
 }
 
-/// Returns a subnet route for each VIP whose subnet this host has no other address in, followed by
-/// the configured routes.
+/// Returns the routes to add along with a group's VIPs: first subnet routes, then the configured
+/// routes. A VIP needs a subnet route if this host has no other address in the VIP's subnet.
 fn routes(tables: &Tables, group: &Group) -> Vec<Route> {
     let isolated_network = |vip: &config::Vip| {
         let is_alone = !is_covered(
@@ -125,8 +125,8 @@ fn routes(tables: &Tables, group: &Group) -> Vec<Route> {
             .is_some_and(|(network, via)| covers(network, via));
         Route {
             source: route.source.or(is_source.then_some(*owner)),
-            // IPv6 defaults to metric 1 here, because routes with equal metrics would share the
-            // traffic.
+            // Give an IPv6 route metric 1 unless one is configured. If it had the same metric as an
+            // existing route to that destination, the kernel would split the traffic between them.
             metric: route.metric.or(route.to.address().is_ipv6().then_some(1)),
             ..route.clone()
         }

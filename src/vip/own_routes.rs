@@ -70,7 +70,8 @@ impl OwnRoutes {
         }
     }
 
-    /// Returns a route that the kernel has refused at the last try.
+    /// Returns the first of the VIP's configured routes that the kernel rejected when we last tried
+    /// to add it.
     pub(super) fn refused(&self) -> Option<&Route> {
         let (route, _) = self
             .routes

@@ -42,11 +42,12 @@ pub(crate) struct SharedKernel {
 }
 
 impl SharedKernel {
-    /// Opens the connection and the sockets on the current tokio runtime.
+    /// Opens the netlink connection and the packet sockets on the current tokio runtime.
     ///
     /// # Errors
     ///
-    /// [`Error::Permission`] without `CAP_NET_RAW`, [`Error::Refused`].
+    /// - [`Error::Permission`] if the process lacks `CAP_NET_RAW`.
+    /// - [`Error::Refused`] if the kernel refuses for another reason.
     pub(crate) fn open(
         options: AddressOptions,
         kernel_lease: KernelLease,
@@ -79,8 +80,8 @@ impl SharedKernel {
     }
 }
 
-/// Opens the fence if it is enabled. Also returns a channel with the reason whenever it is
-/// unavailable.
+/// Sets up the nftables rules that drop an expired VIP's packets, unless `kernel-lease` is off. The
+/// returned channel holds an error message while those rules are not working.
 fn open_fence(
     kernel_lease: KernelLease,
 ) -> (Option<Arc<AddressFence>>, watch::Receiver<Option<String>>) {

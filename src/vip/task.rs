@@ -274,8 +274,8 @@ impl<K: Kernel> ManagedAddress<K> {
     ) -> (Option<VipReport>, Option<Timestamp>) {
         for _ in 0..STEPS_PER_PASS {
             let desired = &desired();
-            // Read the kernel again for a new desired state, so that the report is not based on an
-            // older read.
+            // When the desired state changes, read the kernel's state afresh. Otherwise the report
+            // on the new desired state could rest on a read from before the change.
             if std::mem::replace(&mut self.version, desired.version) != desired.version {
                 self.reconciler.begin();
             }

@@ -60,7 +60,8 @@ impl Evidence {
     }
 }
 
-/// Tracks which copy of a VIP is ours, and maintains the record of that on disk.
+/// Tells a VIP that this daemon added from the same IP added by another program. Saves the answer
+/// in a file for the next daemon process.
 pub(super) struct UnmarkedAddress {
     file: AddressFile,
     /// The previous process's record. It is only used for the first read of the interface.
@@ -77,8 +78,8 @@ pub(super) struct UnmarkedAddress {
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum State {
-    /// Another program has added the VIP on this host. We will not add it, so the record on disk is
-    /// deleted.
+    /// Another program has added the VIP on this host. This daemon will not add it, so the file
+    /// that marks the VIP as ours is deleted.
     NotOurs,
     /// We have added the VIP with this creation timestamp, or (`None`) may add it at any time.
     Ours(Option<u32>),
@@ -103,9 +104,9 @@ impl UnmarkedAddress {
         self.own.as_ref().map(identity) == Some(identity(address))
     }
 
-    /// Records that a request to add the VIP may have succeeded, so that the next read of the
-    /// interface treats a new copy as ours. The netlink cache alone would miss that if the kernel's
-    /// response or notification was lost.
+    /// Notes that our request to add the VIP may have succeeded. If the VIP has appeared at the
+    /// next read of the interface, it then counts as ours, even if the kernel's response or
+    /// notification was lost.
     pub(super) fn added(&mut self) {
         self.is_added = true;
     }
@@ -172,8 +173,9 @@ impl UnmarkedAddress {
     }
 }
 
-/// Deletes the record on disk if the group stops while this host does not have the VIP. The
-/// deletion is synchronous, because a delayed one could remove the record of a restarted group.
+/// Deletes the file that marks the VIP as ours, if the group stops without the VIP on this host.
+/// This is done synchronously: the group may restart and write a new file, which a late deletion
+/// would remove.
 impl Drop for UnmarkedAddress {
     fn drop(&mut self) {
         if self.own.is_none() && !self.is_added && self.state.send_replace(None).is_some() {

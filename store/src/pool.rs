@@ -62,7 +62,8 @@ struct Record {
     served_at: Option<Instant>,
     unserved_since: Option<Instant>,
     is_useless: bool,
-    /// Notified when these connections, having replaced failed ones, complete their first request.
+    /// Set if the pool created this HTTP client to replace a failing one. Notified when the new
+    /// client's first request succeeds.
     recovery: Option<Arc<Notify>>,
 }
 
@@ -91,7 +92,8 @@ impl Pool {
         })
     }
 
-    /// Returns the connections for the next request.
+    /// Returns the HTTP client to use for the next request. If requests have kept failing, first
+    /// replaces it with a new client, which opens new connections.
     pub fn connections(&self) -> Connections {
         let mut current = lock(&self.current);
         let are_replaced = lock(&current.record).is_useless;
@@ -107,16 +109,19 @@ impl Pool {
         }
     }
 
-    /// Waits until connections that have replaced failed ones complete their first request.
+    /// Waits until the pool has recovered: a request has succeeded on a new HTTP client that
+    /// replaced a failing one.
     pub(crate) async fn recovered(&self) {
         self.recovery.notified().await;
     }
 }
 
 impl Connections {
-    /// Starts tracking a request, whose outcome helps decide whether these connections must be
-    /// replaced. Use this only for requests that a healthy server answers immediately, and that an
-    /// unhealthy server cannot answer.
+    /// Starts tracking a request, so that the pool can replace this HTTP client if requests keep
+    /// failing.
+    ///
+    /// Track only requests that show the server's health: a healthy server must answer them
+    /// immediately, and an unhealthy one must fail them.
     pub fn waiting(&self) -> Waiting {
         Waiting(Some((Instant::now(), Arc::clone(&self.record))))
     }

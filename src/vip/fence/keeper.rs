@@ -1,5 +1,5 @@
-//! Applier: the thread that changes the nftables fence, and restores it after another program
-//! removes it.
+//! Applier: the thread that maintains the fence, the nftables rules that drop a VIP's packets once
+//! its lease expires. It recreates the rules if another program deletes them.
 
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex};
@@ -123,12 +123,11 @@ impl<K: KernelFence> Keeper<K> {
             .send_replace(Some(format!("{REMOVED}, and it cannot be restored: {why}")));
     }
 
-    /// Deletes the nftables entries of the VIPs in `exempt`, which are gone from this host or must
-    /// work without a lease in nftables. Reloading a saved ruleset may have brought these entries
-    /// back.
+    /// Deletes the nftables entries of the VIPs in `exempt`, whose packets must not be dropped. A
+    /// firewall reload may have brought those entries back from a saved ruleset.
     ///
-    /// There is no race with a VIP that is just being added to nftables again. That request is
-    /// handled later by this same thread, so its entry is added after the deletion.
+    /// If one of these VIPs needs an entry again meanwhile, it still gets one: this same thread
+    /// adds it, after the deletion.
     fn keep_exempt_out(&self) {
         let exempt = lock(&self.leases).exempt.clone();
         for address in exempt {
@@ -136,8 +135,11 @@ impl<K: KernelFence> Keeper<K> {
         }
     }
 
-    /// Adds every tracked VIP to the fence with its remaining lease, continuing after errors.
-    /// Expired VIPs are included, since they may still be on their interface.
+    /// Writes an nftables entry for every tracked VIP, which lets its packets pass until its lease
+    /// expires. Continues after errors.
+    ///
+    /// A VIP whose lease has already expired needs an entry too, since it may still be on its
+    /// interface.
     fn hold_all(&self) -> Result<(), Error> {
         let all = Vec::from_iter(
             lock(&self.leases)

@@ -14,8 +14,8 @@ use vip_netlink::Link;
 pub(super) struct Leases {
     /// The VIPs that are in the fence, or are being added to it.
     pub(super) fenced: BTreeMap<IpAddr, FencedLease>,
-    /// The VIPs that must have no entry in the nftables fence, because they are gone from this host
-    /// or must work without it. Even an entry made by another process is deleted.
+    /// The VIPs whose packets nftables must not drop: they have left this host, or nftables should
+    /// not enforce their lease. Their nftables entries are deleted, whichever process made them.
     pub(super) exempt: BTreeSet<IpAddr>,
     /// The end of each VIP's lease, as last reported by the election. It overrides the end that the
     /// VIP task has set, because that task may have been blocked in the kernel and be out of date.
@@ -26,14 +26,17 @@ pub(super) struct Leases {
 
 pub(super) struct FencedLease {
     pub(super) link: Link,
-    /// The lease expiry set by the VIP task. Zero if the VIP was inherited from an earlier process.
+    /// When the leader's lease expires, according to the task that adds and refreshes this VIP.
+    /// Zero at first for a VIP left by an earlier daemon process.
     pub(super) end: Timestamp,
     pub(super) stage: Stage,
     /// Whether the VIP's permanent nftables entry has been added. This is set even if the task that
     /// requested the entry has timed out waiting for it.
     pub(super) is_pinned: bool,
-    /// The deadline last written to the nftables set `live`. `None` until a renewal has succeeded;
-    /// after that, zero if the latest renewal failed.
+    /// The lease expiry last written to the nftables set `live`.
+    ///
+    /// - `None`: no write has succeeded yet.
+    /// - Zero: an earlier write succeeded, but the latest one failed.
     pub(super) renewed_until: Option<Timestamp>,
     /// The VIP's current `valid_lft` is long enough for any lease that ends before this time, so
     /// renewing such a lease needs no refresh of the address.
@@ -46,8 +49,7 @@ pub(super) struct FencedLease {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Stage {
     Outside,
-    /// An earlier daemon process has created the nftables entry that drops the VIP's packets when
-    /// its lease ends.
+    /// The VIP already has an nftables entry, left by an earlier daemon process.
     Inherited,
     Requested,
     /// The kernel has acknowledged the VIP's permanent nftables entry, which drops the VIP's
@@ -56,8 +58,8 @@ pub(super) enum Stage {
 }
 
 impl Leases {
-    /// Returns a VIP's lease state, creating it if needed. The VIP is also taken off the list of
-    /// those that must stay out of the nftables fence.
+    /// Returns a VIP's lease state, creating it if needed. Also removes the VIP from `exempt`, so
+    /// that nftables may enforce its lease again.
     pub(super) fn entry(&mut self, link: &Link, address: IpAddr) -> &mut FencedLease {
         self.exempt.remove(&address);
         self.fenced.entry(address).or_insert_with(|| FencedLease {

@@ -1,5 +1,5 @@
-//! Applier: finds and removes the fence entries left by a killed daemon. Such an entry keeps
-//! dropping the VIP's packets on this host, whichever program adds the VIP.
+//! Applier: cleans up the nftables entries that a killed daemon has left behind. Each entry keeps
+//! dropping one VIP's packets on this host, even if another program adds that IP later.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -29,7 +29,8 @@ pub(crate) async fn find() -> Result<Vec<Leftover>, Error> {
     Netlink::open()?.read_fresh(read).await
 }
 
-/// Returns all VIPs in the fence, muted or not. Returns an empty set on an error.
+/// Returns every VIP that has an entry in our nftables rules, whether or not its packets are being
+/// dropped now. Returns an empty set on an error.
 pub(crate) fn fenced() -> BTreeSet<IpAddr> {
     Ruleset::open()
         .and_then(|ruleset| fenced_addresses(&ruleset))
@@ -65,8 +66,9 @@ pub(crate) fn delete_tables() -> Result<bool, Error> {
     Ruleset::open().map_or(Ok(true), |ruleset| delete_empty_fence(&ruleset))
 }
 
-/// Returns whether this host has no copy of the VIP that a vip-elector daemon may have added. Old
-/// kernels cannot tag our addresses, so any copy with a short lifetime is assumed to be ours.
+/// Returns whether the VIP is absent from this host's interfaces, ignoring addresses that other
+/// programs added. Old kernels cannot record who added an address, so one with a short lifetime
+/// counts as vip-elector's.
 pub(crate) fn is_gone(tables: &Tables, address: IpAddr) -> bool {
     let mut copies = tables
         .links()

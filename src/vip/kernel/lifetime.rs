@@ -22,7 +22,8 @@ pub(super) struct Request {
     pub(super) has_fence: bool,
 }
 
-/// A lifetime that was set in the kernel at or after `at`.
+/// An address lifetime (`valid_lft`) that was set for a VIP, and the earliest time at which the
+/// kernel can have applied it.
 #[derive(Clone, Copy)]
 pub(super) struct AppliedLifetime {
     pub(super) lifetime: Lifetime,
@@ -70,11 +71,11 @@ impl Request {
             && given.needs_fence == self.chosen().is_some()
     }
 
-    /// Returns the limit up to which the leader's lease can be extended without also updating the
-    /// VIP's `valid_lft` in the kernel.
+    /// Returns a point in time: a lease that expires before it needs no refresh of the VIP's
+    /// `valid_lft`.
     ///
-    /// `given` is the `valid_lft` that was last set. The calculation assumes that future leases are
-    /// as long as the current one.
+    /// `given` is the `valid_lft` that was last set. Future leases are assumed to be as long as the
+    /// current one.
     pub(super) fn covered_until(self, given: AppliedLifetime) -> Timestamp {
         let KernelLifetime::MutedAt(end) = self.lifetime else {
             return Timestamp::ZERO;
@@ -83,12 +84,12 @@ impl Request {
         at_renewal.map_or(given.end(), |end| end.min(given.end()))
     }
 
-    /// Returns when the VIP's `valid_lft`, last set as `given`, must next be refreshed; `None`
-    /// unless the option `address-lifetime` applies.
+    /// Returns when the VIP's `valid_lft` is next due for a refresh; `None` unless the option
+    /// `address-lifetime` applies. `given` describes the previous refresh.
     ///
-    /// The refresh interval is half of `address-lifetime`, and is aligned to the boot time. For
-    /// example, with 10 s, refreshes are due 5 s, 10 s, 15 s and so on after boot. So all VIPs are
-    /// refreshed together, and programs that watch addresses are woken rarely.
+    /// Refreshes are due at multiples of half the `address-lifetime` since boot: with 10 s, at 5 s,
+    /// 10 s, 15 s and so on. So all VIPs are refreshed together, and programs that watch addresses
+    /// are woken rarely.
     fn due(self, given: AppliedLifetime) -> Option<Timestamp> {
         let half = self.chosen()? / 2;
         let passed = given

@@ -25,7 +25,8 @@ use crate::connection::GuardedStore;
 use crate::deadline::Deadline;
 use crate::{Outcome, Store};
 
-/// The interval between checks of whether Patroni has started to use the trigger key.
+/// How often to check whether Patroni has started to use the group's lock key as its own leader
+/// key.
 const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The store-specific checks for whether a trigger key belongs to another program.
@@ -38,8 +39,8 @@ pub(crate) trait OwnerChecks: Send + Sync + 'static {
         timeout: Duration,
     ) -> BoxFuture<'_, Result<bool, Failure>>;
 
-    /// Checks a session that holds the key without the lock flag. Returns the owner if the session
-    /// belongs to another program.
+    /// Finds out whether `holder` is another program's session, and if so returns that program.
+    /// Called when `holder` holds `key`, but the key lacks the flag that marks a Consul lock.
     fn foreign_holder<'a>(
         &'a self,
         key: &'a str,
@@ -63,7 +64,8 @@ struct Key {
     name: String,
     checks: Arc<dyn OwnerChecks>,
     may_be_patronis: bool,
-    /// Whether the group's first request is still to be answered.
+    /// True until this group's first request to the store has been answered, or the group attempts
+    /// a write.
     is_new: AtomicBool,
     /// The last session that was seen holding the key as a proper vip-elector lock. If a plain
     /// write later removes the lock flag, this session is still known not to be another program's.
@@ -119,9 +121,9 @@ impl<S: Store> Guarded<S> {
         }
     }
 
-    /// Forwards a call to the store, and inspects the response for signs of another program. If an
-    /// unknown session holds the key without Consul's lock flag, finds out which program that
-    /// session belongs to before returning.
+    /// Forwards a call to the store. If the response shows that an unknown session holds the key,
+    /// and the key is not flagged as a Consul lock, another program may be using it. In that case,
+    /// checks the session before returning.
     fn pass_on(&self, call: Call, timeout: Duration) -> impl Future<Output = Outcome> + Send {
         let key = &*self.key;
         self.store.call(call, timeout).then(move |outcome| {
@@ -134,7 +136,8 @@ impl<S: Store> Guarded<S> {
                     .foreign_holder(&key.name, &holder, timeout)
                     .await?
                 {
-                    // Check for Patroni first, since that allows a more specific message.
+                    // Only the first owner recorded is kept. Give the Patroni check the first
+                    // chance, since an error that names Patroni is more helpful.
                     let _ = key.check_owner(timeout).await;
                     key.record(owner);
                 }
@@ -206,11 +209,11 @@ impl Key {
         Ok(())
     }
 
-    /// Waits for `CHECK_INTERVAL`, then checks again whether the key is Patroni's, since Patroni
-    /// may start while this host holds the key.
+    /// Sleeps for `CHECK_INTERVAL`, then checks whether Patroni has started to use this key.
+    /// Patroni may start at any time, even while this host holds the key.
     ///
-    /// Polling is used because a watch on Patroni's keys, which do not exist yet, would cost as
-    /// many requests, and more if other keys change.
+    /// Watching Patroni's keys instead of polling would save no requests, since those keys do not
+    /// exist yet. It would cost more if other keys change.
     async fn check_later(&self) {
         sleep(CHECK_INTERVAL).await;
         // Ignore failures; the election already reports an unreachable store.
@@ -240,9 +243,9 @@ impl Key {
 
 /// Returns whether a change only undoes this daemon's own writes.
 ///
-/// Such changes stay allowed after we discover that the trigger key belongs to another program,
-/// such as Patroni. If they were blocked, this host's name would remain in the trigger key. The
-/// other program would then believe forever that this host is its leader.
+/// Such changes are allowed even if the group's lock key turns out to belong to another program,
+/// such as Patroni. Otherwise we could not remove this host's name from the key, and that program
+/// would take this host for its leader forever.
 const fn only_undoes(change: &Change) -> bool {
     match change {
         Change::Vacate(_)
