@@ -140,8 +140,9 @@ impl Reach {
             true => Neighbours::Alone,
             false => Neighbours::NoReplies,
         };
-        // An idle standby has an empty neighbour table, so add machines seen in ARP traffic. Keep
-        // only those in our subnets, since a port in the wrong VLAN sees machines too.
+        // An idle standby's neighbour table is empty, so also probe machines overheard in ARP
+        // traffic. Use only those in our subnets: if our switch port is in the wrong VLAN, that
+        // VLAN's machines would reply and hide the fault.
         let mut overheard = self.prober.overheard(&link);
         overheard.retain(|one| one.is_ipv4() && is_third(one) && !others.contains(one));
         let keep_near =
@@ -151,8 +152,8 @@ impl Reach {
         others.truncate(MAX_PROBED);
         let others = self.any_answers(&link, others, vips, within);
         let leader = async { self.answer_of_leader(&link, leader?, vips, within).await };
-        // Wait for both probes, since only a full timeout shows that the leader's host does not
-        // reply.
+        // Even if a neighbour replies early, let the probe of the leader's host finish. That host
+        // counts as silent only once its probe has timed out.
         let (others, leader) = tokio::join!(others, leader);
         // Discard the reply for the leader's host if the gateway sent it by proxy ARP, as shown by
         // equal MAC addresses. Compare only with a gateway: any other neighbour with that MAC may
@@ -202,8 +203,8 @@ impl Reach {
         let source = self.source(link, leader, vips).await;
         let own = source.map(|own| own.address);
         if !source.is_some_and(|own| own.is_near) {
-            // The leader's host is in another subnet, and may ignore requests from our IP, so first
-            // try without a source IP.
+            // The leader's host is in another subnet, so it may ignore ARP or NDP requests from our
+            // IP. Try requests without a source IP first, then with ours.
             return self
                 .answer(link, leader, &[None, None, own, own], within)
                 .await;

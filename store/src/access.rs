@@ -17,7 +17,7 @@ pub enum StoreKind {
 }
 
 impl StoreKind {
-    /// Returns the name of the store in messages and in `dcs-type`.
+    /// Returns the store's name, as used in messages and as the value of the option `dcs-type`.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Consul => "consul",

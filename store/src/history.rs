@@ -207,8 +207,8 @@ impl History {
         fitting
     }
 
-    /// Returns the move that was recorded for a host's `Began` event; `None` if it is not recorded,
-    /// or for any other event.
+    /// If `event` says that `host` became the leader, returns the history entry for that change of
+    /// leader. Returns `None` if there is no such entry, or for any other event.
     pub fn move_of(&self, host: &str, event: &Event) -> Option<&Move> {
         let Event::Began { at, .. } = event else {
             return None;
@@ -264,9 +264,9 @@ impl History {
         }
     }
 
-    /// Finds where to insert a move that is recorded late: `host` became the leader at time `at`,
-    /// but other hosts may have recorded later moves since. Returns the position of the first such
-    /// move; `None` if there is none.
+    /// Finds where to insert a change of leader that is reported late: `host` became the leader at
+    /// time `at`. Returns the position of the first newer entry, or `None` if the change belongs at
+    /// the end.
     fn successor(&self, host: &str, at: &str) -> Option<usize> {
         let moves = self.moves.iter().enumerate().rev();
         let later = moves.take_while(|(_, moved)| moved.to != host && *moved.at > *at);
@@ -324,9 +324,8 @@ impl History {
 
     /// Records that `host` handed over because of a drain or a switchover.
     ///
-    /// `self.ended` may already hold another reason why this host stopped leading. That reason was
-    /// stored when the host was unresponsive for a while, but then remained the leader. It has
-    /// nothing to do with this handover, so it is discarded.
+    /// First discards any reason that `self.ended` holds for this host. Such a reason is stale: it
+    /// dates from a time when the host was unresponsive, but remained the leader after all.
     fn end_as_planned(&mut self, host: &str, why: &str) {
         self.ended.take_if(|(leader, _)| leader == host);
         self.end(host, why);

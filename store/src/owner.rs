@@ -60,9 +60,11 @@ impl Owner {
         }
     }
 
-    /// Returns the lock state to report for a key that belongs to another program. It is
-    /// `NotALock`, so that nothing writes to the key, and keeps the index of `seen`, the state that
-    /// was actually read. `delete` is the shell command that deletes the key.
+    /// Returns the state `NotALock` for a key that belongs to another program, so that the election
+    /// does not write to it.
+    ///
+    /// `seen` is the state that was actually read; only its index is kept. `delete` is the shell
+    /// command that deletes the key.
     pub(crate) fn lock_state(&self, key: &str, seen: &LockState, delete: String) -> LockState {
         LockState::NotALock {
             index: seen.index().unwrap_or_default(),

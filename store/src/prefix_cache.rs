@@ -72,7 +72,8 @@ struct Known<C> {
     content: C,
     /// The store index of the key's last modification.
     index: u64,
-    /// The sequence number of the last listing that contained the key.
+    /// The sequence number of the last recursive read of the prefix that returned this key. Used to
+    /// detect deleted keys.
     listing: u64,
 }
 
@@ -154,8 +155,8 @@ impl<C: Clone + PartialEq> PrefixCache<C> {
         }
     }
 
-    /// Adds a group by its trigger key. Returns how many trigger keys under this prefix are now in
-    /// use.
+    /// Starts caching the group whose lock key is `key`. Returns how many distinct groups the cache
+    /// now serves.
     pub(crate) fn enter(&mut self, key: &str) -> usize {
         if let Some(name) = key.strip_prefix(&self.key_prefix) {
             self.groups.entry(name.to_owned()).or_default().members += 1;
@@ -163,8 +164,8 @@ impl<C: Clone + PartialEq> PrefixCache<C> {
         self.groups.len()
     }
 
-    /// Removes a group by its trigger key. Returns how many trigger keys under this prefix are
-    /// still in use.
+    /// Undoes one call of `enter` for the group whose lock key is `key`. Returns how many distinct
+    /// groups the cache still serves.
     pub(crate) fn depart(&mut self, key: &str) -> usize {
         if let Some(name) = key.strip_prefix(&self.key_prefix)
             && let Some(group) = self.groups.get_mut(name)
@@ -235,7 +236,7 @@ impl<C: Clone + PartialEq> PrefixCache<C> {
         is_done
     }
 
-    /// Returns the index of the trigger key's last change; 0 if nothing is known about it.
+    /// Returns the store's index of the last change to `key`, a group's lock key; 0 if unknown.
     pub(crate) fn key_at(&self, key: &str) -> u64 {
         self.group(key).map_or(0, |group| group.key_at)
     }
@@ -254,8 +255,8 @@ impl<C: Clone + PartialEq> PrefixCache<C> {
         self.group(key).map_or(0, |group| group.below_at)
     }
 
-    /// Returns the index of the last change below the trigger key, and the names and contents of
-    /// the keys there.
+    /// Returns the cached keys under `<key>/`, where `key` is a group's lock key: the index of
+    /// their last change, then their names and contents.
     pub(crate) fn below(&self, key: &str) -> (u64, Vec<(String, C)>) {
         let pair = |known: &Known<C>| (known.key.clone(), known.content.clone());
         let group = self.group(key);
@@ -339,8 +340,9 @@ impl<C: Clone + PartialEq> Group<C> {
         Ok(())
     }
 
-    /// Removes the cached keys that were absent from the listing; called after all listed keys have
-    /// been recorded. Returns whether the group has changed.
+    /// Evicts this group's deleted keys: those that the latest recursive read of the prefix did not
+    /// return. Call this after recording all keys that it did return. Returns whether any of the
+    /// group's keys has changed.
     fn settle(&mut self, index: u64, listing: u64) -> bool {
         let first = self.key_at == 0;
         let gone = |known: &mut Known<C>| known.listing != listing;

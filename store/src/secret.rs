@@ -97,7 +97,8 @@ fn assigns(line: &str) -> bool {
     })
 }
 
-/// Checks that a token can be sent in a header, and contains nothing else.
+/// Checks that `token` is valid in an HTTP header, and has no extra text around it, such as a
+/// `Bearer ` prefix.
 pub fn check(token: &str) -> Result<(), TokenFileError> {
     check_bare(token)?;
     let prefixes = ["Bearer ", "SecretID", "X-Consul-Token"];

@@ -4,7 +4,8 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
-/// The maximum number of servers that are read. Neither Consul nor etcd works with this many.
+/// The most entries that we accept from the store's list of servers. No working Consul or etcd
+/// cluster is this large.
 pub(crate) const MAX_SERVERS: usize = 64;
 
 #[derive(Clone, Debug, PartialEq, Eq)]

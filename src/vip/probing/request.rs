@@ -31,8 +31,11 @@ pub(crate) struct ProbeSender {
 /// Returns whether a received frame is the reply to a probe that had no source IP, rather than a
 /// late reply to an ordinary request.
 ///
-/// In ARP, such a reply has the target IP 0.0.0.0, so `is_answer` is set. In NDP, it is an
-/// unsolicited advertisement to all nodes (RFC 4861 section 7.2.4), so `is_answer` is not set.
+/// Such a reply looks different in each protocol:
+///
+/// - ARP: a reply to the IP 0.0.0.0, so `is_answer` is true.
+/// - NDP: an unsolicited advertisement to all nodes (RFC 4861 section 7.2.4), so `is_answer` is
+///   false.
 pub(crate) const fn answers_probe(claim: &Claim) -> bool {
     claim.is_answer == claim.address.is_ipv4()
 }

@@ -47,10 +47,12 @@ pub(crate) fn unique(
     Some(best(tables.networks(interface), vip, is_vip)?.address)
 }
 
-/// Returns the source IP for probing an address that this host itself has.
+/// Returns the source IP for a probe that asks whether another machine also has `target`, an
+/// address of this host.
 ///
-/// For IPv4 this is 0.0.0.0, as in an ARP probe. In IPv6, the reply to such a probe goes to all
-/// nodes and would redirect their traffic, so another address of the interface is used.
+/// IPv4 uses 0.0.0.0. IPv6 uses another address of the interface: without a source IP, the other
+/// machine would reply to all nodes, which would then send their traffic for `target` to that
+/// machine.
 pub(crate) fn neutral(tables: &Tables, interface: u32, target: IpAddr) -> Option<IpAddr> {
     match target {
         IpAddr::V4(_) => Some(Ipv4Addr::UNSPECIFIED.into()),

@@ -113,8 +113,8 @@ impl Trust {
         let time = UNIX_EPOCH + Duration::from_secs(now.as_secs());
         let mut unfit = Vec::new();
         let mut is_fit = |authority: &&Authority| {
-            // Skip the CA checks if the CA file contains the server's own certificate, which is not
-            // used as an issuer.
+            // The CA file may contain the server's own certificate. That certificate does not act
+            // as an issuer, so skip the CA checks for it.
             let ca = authority
                 .if_named_in(&chain)
                 .filter(|_| authority.der != *leaf);
