@@ -146,8 +146,7 @@ struct Driver<S, C, M, O> {
     /// at the latest. The delay lets a leader that depends on this host switch to a long lease; see
     /// [`Pacing::stop_notice`].
     stop_deadline: Option<Timestamp>,
-    /// Whether the state machine has been told, by `Event::Withdraw`, that a delayed stop is
-    /// coming.
+    /// Whether `Event::Withdraw` has told the state machine that this daemon will stop shortly.
     has_withdrawn: bool,
     pacing: Arc<Pacing>,
     published_at: Timestamp,
@@ -331,12 +330,12 @@ impl<S: Store, C: Clock, M: SessionRecorder, O: Peers> Driver<S, C, M, O> {
 
     /// Handles the request to stop, and returns the event to process next.
     ///
-    /// Without `stop_notice`, returns `Event::Stop`. With it, the stop is delayed and the leader is
-    /// warned. A leader with a short lease depends on this host's heartbeat replies, and needs time
+    /// If `stop_notice` is unset, returns `Event::Stop`. Otherwise warns the leader and delays the
+    /// stop. A leader with a short lease depends on this host's heartbeat replies, and needs time
     /// to switch to a long lease.
     ///
-    /// When the stop is delayed, returns the leader's newest unprocessed heartbeat, if any. It
-    /// shows whether the lease is still short.
+    /// In the delayed case, the returned event is the leader's newest unprocessed heartbeat, if
+    /// any, because it shows whether the leader has already switched.
     fn announce_stop(&mut self) -> Option<Event> {
         let Some(notice) = self.pacing.stop_notice else {
             return Some(Event::Stop);
@@ -388,8 +387,8 @@ impl<S: Store, C: Clock, M: SessionRecorder, O: Peers> Driver<S, C, M, O> {
         } else {
             Duration::ZERO
         };
-        // Most of a leader's steps only send a heartbeat, or extend the lease from the peers'
-        // replies. Such steps need not publish the full status at once.
+        // Most events on a leader only send a heartbeat, or extend the lease after a peer's reply.
+        // These are routine, so the full status can be published later.
         let status_delay = match self.step(now, event) == Effect::OnlyDatagrams && is_beat {
             true => self.pacing.datagram_status_delay,
             false => status_delay,
@@ -410,11 +409,11 @@ impl<S: Store, C: Clock, M: SessionRecorder, O: Peers> Driver<S, C, M, O> {
         self.send_store_notice(now);
     }
 
-    /// If this host leads but cannot reach the store, tells the other hosts so with a `ProbeReport`
-    /// datagram.
+    /// Tells the other hosts when this host leads but cannot reach the store. The notice is sent as
+    /// a `ProbeReport` datagram.
     ///
-    /// A process with more than 100 groups does not use that message type at all. Sending it would
-    /// wake thousands of groups on the other hosts.
+    /// A process with more than 100 groups never sends it. A store outage affects all groups at
+    /// once, so the notices could wake thousands of groups on the other hosts.
     fn send_store_notice(&mut self, now: Timestamp) {
         if now >= self.store_notice_due
             && !self.pacing.has_worker_threads
@@ -449,9 +448,9 @@ impl<S: Store, C: Clock, M: SessionRecorder, O: Peers> Driver<S, C, M, O> {
                 .found_without_store
                 .map(|found| found == Reachability::Answers);
         }
-        // Also probe the VIP of a leader that has lost its session but stays leader because this
-        // host extends its lease. If the probes show that the leader's network port is dead, this
-        // host stops extending the lease.
+        // A leader that has lost its session can keep the VIP while this host extends its lease.
+        // Keep probing the VIP in that case, so that we stop extending the lease if the leader's
+        // network port dies.
         let vouched = status.vouches_for.as_ref().and(self.machine.listens_to());
         let leader = status
             .holder
@@ -470,8 +469,9 @@ impl<S: Store, C: Clock, M: SessionRecorder, O: Peers> Driver<S, C, M, O> {
             .follow_address(leader.filter(|_| !differs));
     }
 
-    /// Converts the result of probing the VIP into an event. If no leader is known, the result is
-    /// kept only for the status, because the election could not attribute it to any host.
+    /// Converts the result of probing the VIP into an event for the election. The election needs to
+    /// know which leader was probed, so if the leader is unknown, the result is only saved for the
+    /// status output.
     fn record_finding(&mut self, leader: SessionId, found: Option<Reachability>) -> Event {
         if leader.as_str() == UNKNOWN_LEADER {
             self.found_without_store = found;
@@ -509,8 +509,9 @@ impl<S: Store, C: Clock, M: SessionRecorder, O: Peers> Driver<S, C, M, O> {
             let machine = &self.machine;
             probes.record_tombstones(removed_addresses(machine), machine.new_addresses());
         }
-        // Publish the desired state after the actions, so that the heartbeat is sent before the
-        // VIP's lifetime is refreshed.
+        // Publish the desired VIP state only after running the state machine's actions. One of them
+        // may send a heartbeat, which should not have to wait for the VIP's lifetime to be
+        // refreshed.
         if let (Some(link), Some(desired)) = (&self.link, self.machine.desired_vip_state()) {
             link.desired_tx.send_if_modified(|last| {
                 let is_new = *last != desired;
@@ -567,9 +568,9 @@ impl<S: Store, C: Clock, M: SessionRecorder, O: Peers> Driver<S, C, M, O> {
             return;
         };
         self.snapshot_tx.send_if_modified(|snapshot| {
-            // Update the lease in the snapshot only if its timing parameters are unchanged. A
-            // change of parameters must be logged, and the logger detects it by comparing the next
-            // status with this snapshot.
+            // Copy the renewed lease into the snapshot, unless its timing parameters have changed.
+            // The logger finds changes by comparing the next status with this snapshot, so it would
+            // miss a change that we copied here.
             if let Phase::Leading(shown) = &mut snapshot.status.phase
                 && shown.params() == lease.params()
             {

@@ -113,8 +113,8 @@ pub async fn run(
     };
     let agent = consul.cloned().map(OwnAgent::new);
     tokio::select! {
-        // Poll each source before its consumers, so that the combined health never reflects half a
-        // change.
+        // Poll the futures that collect health inputs before those that combine them, so that a
+        // combined result never mixes updated and outdated inputs.
         biased;
         () = follow_probes(sources.clone(), tls, &probed) => {}
         () = follow_checks(group, sources.clone(), consul, &catalog) => {}
@@ -274,8 +274,8 @@ async fn publish_sums(
     }
 }
 
-/// Publishes a health value and logs the change. With `check_id`, it applies only to the groups
-/// that use that Consul check.
+/// Publishes a health value and logs the change. If `check_id` is set, the value concerns only the
+/// groups that use that Consul check.
 fn publish(group: &str, check_id: Option<&str>, health: Health, sender: &watch::Sender<Health>) {
     let before = sender.borrow().clone();
     report_change(sender, health.clone());

@@ -1,4 +1,5 @@
-//! Pure: reports a trigger key that belongs to another program, such as Patroni.
+//! Pure: reports when another program, such as Patroni, owns the store key in which vip-elector
+//! would name the group's leader (the trigger key).
 
 use vip_core::election::call::Failure;
 use vip_store::admin::Ownership;

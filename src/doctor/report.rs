@@ -10,7 +10,8 @@ use super::repeats::Explained;
 pub use super::subject::Subject;
 use crate::cli::style::Style;
 
-/// The start of the finding that a group has no daemon on this host. The summary repeats that fact.
+/// The first words of the message that says a group has no daemon on this host. The report's
+/// summary repeats that fact.
 pub(super) const NO_DAEMON: &str = "no daemon is running";
 
 /// All findings, in the order in which they are shown.

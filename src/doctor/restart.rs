@@ -19,8 +19,8 @@ const ACCESS: [Subject; 7] = [
     Subject::Leader,
 ];
 
-/// Returns whether the daemon may be restarted. If any findings block the restart, all others are
-/// removed from `findings`.
+/// Returns whether the daemon may be restarted. If not, reduces `findings` to the problems that
+/// block the restart.
 pub(crate) fn evaluate(restart: Restart, findings: &mut Vec<Finding>) -> bool {
     // Ignore the findings on whether a failover would work. They describe the running process,
     // whose problems the restart is meant to fix.
@@ -36,9 +36,8 @@ pub(crate) fn evaluate(restart: Restart, findings: &mut Vec<Finding>) -> bool {
             finding.level == Level::Problem && ACCESS.contains(&finding.about)
                 || finding.level >= Level::Warning && finding.causes.iter().any(Cause::is_tls)
         }
-        // Block an upgrade only for a CA certificate that this version rejects, since the old
-        // version may have accepted it. Other problems, such as an unreachable server, do not block
-        // it.
+        // Only one problem blocks an upgrade: a CA certificate that this version rejects. The old
+        // version may have accepted it, so the upgrade could break a working daemon.
         Restart::Upgrade => finding.causes.contains(&Cause::UnfitCa),
     };
     if findings.iter().any(is_obstacle) {

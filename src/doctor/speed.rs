@@ -66,8 +66,8 @@ pub(super) fn evaluate(
     }
 }
 
-/// Returns the `--lock-delay` and `--ttl` flags that would avoid the warning, even if the daemons'
-/// own load doubles the store's latency.
+/// Returns `--lock-delay` and `--ttl` flags that are large enough for a store whose response time
+/// is `took`. They allow for the daemons' own load doubling that time.
 fn sufficient_flags(took: Duration, params: LeaseParams) -> String {
     let needed = (took * 2).min(MAX_CALL_TIMEOUT) * 2;
     let with = |span: Duration| match params.is_managed() {

@@ -54,7 +54,7 @@ pub enum Subject {
 }
 
 impl Subject {
-    /// Returns the value of `about` in the JSON output.
+    /// Returns this subject's name as it appears in the `about` field of `doctor`'s JSON output.
     pub(super) fn code(self) -> String {
         let code = serde_json::to_value(self).unwrap_or_default();
         code.as_str().unwrap_or_default().to_owned()

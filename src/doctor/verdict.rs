@@ -42,7 +42,8 @@ pub(crate) fn add(reason: &Reason, store: StoreKind, findings: &mut Findings) {
         Kind::StoreTrouble,
         Kind::Route,
     ];
-    // These reasons are reported as problems even if their effect on clients is unknown.
+    // `doctor` always rates these conditions as problems, even if it cannot tell whether clients
+    // are affected.
     const URGENT: &[Kind] = &[Kind::StoreTrouble, Kind::NoLeader, Kind::TwoHolders];
     let (about, what) = (
         subject(reason, store),
@@ -68,7 +69,8 @@ fn remedy(reason: &Reason) -> String {
     }
 }
 
-/// Returns the subject of the finding for `reason`.
+/// Returns the topic under which `doctor` lists `reason`, an issue found by the group's failover
+/// assessment.
 fn subject(reason: &Reason, store: StoreKind) -> Subject {
     let is_consul = store == StoreKind::Consul;
     let subjects: [(&[Kind], _); 7] = [

@@ -227,9 +227,9 @@ impl<S: Store, M: SessionRecorder, O: Peers> ActionRunner<S, M, O> {
                     op,
                     record: session_record,
                 } => {
-                    // Discard a pending "about to create a session" record instead of writing it.
-                    // If it is still unwritten, no such request was sent, because another group had
-                    // already created the shared session.
+                    // If a `Creating` record is still waiting to be written, drop it. It announces
+                    // a request to create a session, but this group never sent one: another group
+                    // had already created the shared session.
                     let is_needless = |(_, session_record): &mut _| {
                         matches!(session_record, SessionRecord::Creating { .. })
                     };

@@ -17,8 +17,8 @@ use crate::status::mistakes::{
 };
 use crate::wording;
 
-/// If the leader's lease expires and the process has woken up at least this late, the log blames a
-/// pause of the process. A short lease tolerates little more delay than this.
+/// If a timer fires at least this late and the leader's lease has expired, the log names a process
+/// pause as the cause. A slightly longer pause is enough to expire a short lease.
 const PAUSE: Duration = Duration::from_millis(200);
 
 /// How long this host waits for a lost leader before it first logs that wait. Usually one of that
@@ -495,10 +495,9 @@ fn log_store_problem(group: &str, before: &Status, after: &Status) {
         | FailureKind::LockDelayed
         | FailureKind::Changed => match problem.operation {
             StoreOperation::Joining => error!(group, error, "Failed to create session"),
-            // `Living` requests maintain the store check that shows that this daemon is alive.
-            // While joining, they register the check, so a failure is an ordinary failed request.
-            // Afterwards they keep the session alive, so the next arm logs a failure as a failed
-            // renewal.
+            // `Living` requests maintain this daemon's liveness check in the store. While joining,
+            // they register the check, so log a failure as an ordinary failed request. Later they
+            // keep the session alive, so the next arm logs a failure as a failed renewal.
             StoreOperation::Living if after.phase == Phase::Joining => {
                 warn!(name: code::REQUEST_FAILED, group, error, "{store} {RETRYING}");
             }

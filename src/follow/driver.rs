@@ -294,9 +294,9 @@ impl Driver {
                     has_fence: self.last_fence,
                     allows_stale_read: self.machine.is_stale_read(sent),
                 };
-                // If the VIP is for a replica and this host is unhealthy, act as if another member
-                // had been chosen, because another replica can serve instead. This does not apply
-                // to the primary's VIP, since no other member can serve that.
+                // An unhealthy host declines a replica VIP, because another PostgreSQL replica can
+                // serve it. It does so by pretending that the VIP belongs to another member. The
+                // primary's VIP is never declined, since no other member can serve it.
                 let declines = source.settings().is_for_replicas && !self.reporter.is_fit();
                 async move {
                     let read = match declines {
@@ -333,9 +333,10 @@ impl Driver {
                 let hosts = cluster
                     .known()
                     .flat_map(|(_, member)| member.addresses.iter().chain(&member.database));
-                // Decide whose ping reply keeps this host from taking the VIP: only a Patroni
-                // member's, or any machine's. For a replica's VIP it is any machine's, because this
-                // ping is the only protection against split brain.
+                // This host does not take the VIP while another machine answers pings for it.
+                // Decide whether to count only replies from Patroni members. For a replica's VIP,
+                // always count every reply, because the ping is its only protection against split
+                // brain.
                 let members_only =
                     (members_only || self.knows_members) && !source.settings().is_for_replicas;
                 let hosts =

@@ -74,7 +74,8 @@ impl Memory {
         record.was_holder
     }
 
-    /// Writes the record if it has changed, or is getting old.
+    /// Saves the Patroni cluster state to disk if it has changed, or if the saved copy is due for a
+    /// periodic refresh.
     pub(super) fn keep(&mut self, now: Timestamp, cluster: &Cluster, machine: &Machine) {
         self.writing.take_if(|write| write.now_or_never().is_some());
         let (Some(name), Some(_), None) = (&cluster.name, cluster.listed_at, &self.writing) else {

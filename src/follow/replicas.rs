@@ -21,9 +21,8 @@ use super::source::Source;
 
 #[derive(Default)]
 pub(super) struct Replicas {
-    /// The members that may have the VIP without this host noticing: their daemon is unreachable,
-    /// and a firewall may be blocking our pings. This set is first filled while this host waits to
-    /// take the VIP.
+    /// The Patroni members that could hold the VIP unnoticed, because we cannot reach their daemon
+    /// and their firewall may drop pings. Empty until this host first waits to take the VIP.
     hidden: Arc<Mutex<BTreeSet<String>>>,
 }
 

@@ -237,8 +237,8 @@ impl Reporter {
         let (cause, why) = match (position, seen) {
             _ if self.is_stopping => (Cause::Stopping, "the daemon was stopped"),
             (Position::Holding { .. }, _) => (Cause::Acquired, "Patroni has chosen this host"),
-            // First report why this host lost the VIP. The next report explains what it is waiting
-            // for.
+            // This host has just lost the VIP, so report that first. A later call reports why it
+            // cannot take the VIP back yet.
             (Position::Waiting(_), _) if self.logged.holds => expired,
             (Position::Waiting(_), _) if self.occupant.is_some() => (
                 Cause::Joined,
@@ -298,8 +298,9 @@ impl Reporter {
             (_, _) => {}
         }
         logged.why.clone_from(reason);
-        // Warn that the VIP is kept without the store only if a read from the store has failed. The
-        // other members' agreement may simply have arrived before the store's response.
+        // The other members' support can keep the VIP on this host during a store outage. Warn
+        // about that only after a store read has failed, because their replies may simply have been
+        // faster than the store's.
         let on_failsafe = status.voter_support.is_some() && matches!(self.read, Some((_, Some(_))));
         if !std::mem::replace(&mut logged.on_failsafe, on_failsafe) && on_failsafe {
             warn!(

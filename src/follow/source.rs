@@ -28,7 +28,7 @@ use crate::config::{Config, Follow};
 use crate::peers::own::has_address;
 use crate::status::verdict::Patroni;
 
-/// The delay before restarting a watch that has returned, and before retrying one that has failed.
+/// The delay between two watch requests. After a failed request, `RETRY_PAUSE` applies instead.
 const WATCH_PAUSE: Duration = Duration::from_millis(5);
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
 
@@ -103,8 +103,8 @@ impl Source {
         }
     }
 
-    /// Returns whether a Patroni member list can exist. It cannot if the trigger key is not
-    /// Patroni's and no Patroni URL is set.
+    /// Returns whether there is a way to get Patroni's member list. There is none if we watch a
+    /// store key other than Patroni's leader key and have no Patroni URL.
     pub(crate) fn has_members(&self) -> bool {
         self.store.is_none() || self.prefix().is_some() || self.follow.patroni_url.is_some()
     }
@@ -225,8 +225,8 @@ impl Source {
         )
     }
 
-    /// Determines who should have a replica VIP: the first member by name whose Patroni returns the
-    /// HTTP status given as the trigger value.
+    /// Chooses the member that should have a replica VIP. In name order, it is the first whose
+    /// Patroni REST API responds with the HTTP status code configured in `trigger-value`.
     async fn first_that_matches(
         &self,
         cluster: &Cluster,
@@ -359,9 +359,10 @@ impl Source {
     }
 }
 
-/// Watches the leader key and updates `cluster`, switching to the new `Source` after each reload.
-/// Never returns. It notifies `hint` when the key may have changed, and lists the members early
-/// when `refresh` is notified.
+/// Watches Patroni's leader key and keeps `cluster` up to date. Never returns.
+///
+/// Notifies `hint` whenever the key may have changed. The caller can notify `refresh` to have the
+/// member list reread ahead of schedule. After a reload, continues with the new `Source`.
 pub(crate) async fn keep_looking(
     mut sources: watch::Receiver<Arc<Source>>,
     cluster: watch::Sender<Arc<Cluster>>,

@@ -45,8 +45,8 @@ const LEASE: u8 = 8;
 pub(super) enum Kind {
     /// The sender is running, and requests the VIP holder's list of client connections.
     Hello = 1,
-    /// A handover request. Patroni has made the sender's host the one that should have the VIP, so
-    /// the sender asks the other daemons to give up their lease on it.
+    /// Asks the other daemons to give up their lease on the VIP. A daemon sends this when Patroni's
+    /// state says that the VIP now belongs on its host.
     Question = 2,
     /// The sender has given up its right to the VIP, in response to the handover request
     /// (`Question`) that had the same number.

@@ -206,8 +206,9 @@ impl Source {
             .get(&self.value)
             .filter(|member| is_here(member));
         let usual = || self.prefix().and(LOCAL_API.parse().ok());
-        // Keep the last known URL, since a member's key expires while its Patroni cannot reach the
-        // store.
+        // If this host is missing from the member list, fall back on the last known URL of its
+        // Patroni API. A member drops off the list while its Patroni cannot reach the store,
+        // although the API may still work.
         let known = || listed.map_or(cluster.own_api.clone(), |member| member.api.clone());
         self.follow
             .patroni_url
