@@ -34,8 +34,8 @@ use crate::peers::socket::Listeners;
 use crate::peers::wire::list::Part;
 use crate::status::snapshot::Snapshot;
 
-/// The maximum number of received connection-list datagrams that may be queued for the worker. Only
-/// a malicious or overly fast sender exceeds it.
+/// The capacity of the worker's queue for datagrams in which other hosts list their clients'
+/// connections. Only a malicious or overly fast sender fills it.
 const PARTS: usize = 2048;
 
 /// A handle to the worker thread that resets client connections. The thread runs until the process

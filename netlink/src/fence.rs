@@ -61,9 +61,8 @@ pub struct Fence {
     watch: Watch,
     /// The last VIP that could not be added to the nftables sets, and its interface.
     ///
-    /// If this is set, `restore` must also check that adding works again. It does so with a dummy
-    /// address of the same family, because another failure with the real VIP would block its
-    /// traffic.
+    /// If set, `restore` tests whether adding works again. It tests with a dummy address of the
+    /// same family, so that another failure cannot block the real VIP's traffic.
     refused: Mutex<Option<(Link, IpAddr)>>,
 }
 

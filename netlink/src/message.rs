@@ -208,7 +208,7 @@ fn address_key(message: &AddressMessage) -> Option<AddressKey> {
     Some(AddressKey::new(message.header.index, vip, peer))
 }
 
-/// Returns this host's address and `IFA_ADDRESS`, which is the peer's on a point-to-point link.
+/// Returns the message's `(local, peer)` addresses. They differ only on a point-to-point link.
 fn ends(message: &AddressMessage) -> Option<(IpAddr, IpAddr)> {
     let (mut local, mut peer) = (None, None);
     for attribute in &message.attributes {

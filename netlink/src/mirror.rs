@@ -152,8 +152,8 @@ impl Mirror {
             Some((key, now.checked_sub(age)?))
         });
         state.tables.set_leases(leases.collect());
-        // Apply the notifications that arrived during the dump. Even if some were lost, the tables
-        // can be used for this call, because the dump is newer than the call.
+        // Apply the notifications that arrived during the dump. Losing some does not matter to this
+        // caller: the dump alone covers every change made before the call.
         state.catch_up(&self.socket)?;
         Ok(read(&state.tables))
     }
@@ -361,8 +361,8 @@ impl Drop for PendingAddress<'_> {
             Outcome::Added(_) if caught_up && state.tables.has(&self.key) => {
                 state.tables.claim(self.key);
             }
-            // The kernel has acknowledged the add, but its notification has not arrived yet. No
-            // removal has been reported either, so put the address into the cache ourselves.
+            // The address was added, but no notification about it has arrived yet, so add it to the
+            // cache directly.
             Outcome::Added(address) if caught_up && fate == Some(PendingStatus::Unnotified) => {
                 state.apply_change(TableChange::Address(self.key, address));
             }

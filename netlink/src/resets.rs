@@ -26,9 +26,9 @@ const HEADER: usize = 20;
 /// Timeout for a send while the queue is full, in milliseconds.
 const TIMEOUT_MS: i64 = 100;
 
-/// A raw socket that sends the SYN/ACK packets that provoke a TCP reset, for one address family.
+/// A raw socket for one address family, which sends SYN/ACK packets to provoke TCP resets.
 ///
-/// While it is open, the kernel copies every TCP packet for it, so drop it after use.
+/// Drop it after use: while open, it receives a copy of every incoming TCP packet.
 #[derive(Debug)]
 pub struct Resets(OwnedFd);
 

@@ -102,7 +102,7 @@ pub struct Route {
 /// The rarer attributes of a [`Route`], with the numbers of rtnetlink(7).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct RouteOptions {
-    /// The route's scope. `None` means global with a gateway, and link without. IPv6 ignores it.
+    /// The route's scope (IPv4 only). Defaults to `global` if the route has a gateway, else `link`.
     pub scope: Option<u8>,
     /// The route's protocol ID. `None` means [`PROTOCOL_ID`].
     pub protocol: Option<u8>,

@@ -17,8 +17,8 @@ pub struct Tables {
     links: BTreeMap<u32, Link>,
     names: BTreeMap<String, u32>,
     addresses: BTreeMap<AddressKey, Address>,
-    /// The position of each address in the order in which they were added. The kernel keeps them in
-    /// this order.
+    /// A sequence number for each address. Older addresses have lower numbers, matching the
+    /// kernel's order.
     numbers: BTreeMap<AddressKey, u64>,
     count: u64,
     /// The addresses that we own, each with its creation time. The protocol ID alone is not enough,
@@ -273,7 +273,7 @@ impl AddressKey {
         }
     }
 
-    /// Returns the key of an address that has no point-to-point peer.
+    /// Returns the lookup key for `vip` on the interface `index`, assuming no point-to-point peer.
     pub(crate) fn exact(index: u32, vip: Vip) -> Self {
         Self::new(index, vip, vip.address())
     }

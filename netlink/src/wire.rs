@@ -56,7 +56,8 @@ pub enum NodeKind {
 /// The receivers of an advertisement.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Audience {
-    /// All nodes. Those that know the address replace their entry (RFC 4861 section 7.2.6).
+    /// All nodes. Any that have the address in their neighbour cache update it (RFC 4861 section
+    /// 7.2.6).
     Nodes,
     /// All routers. No entry is replaced, but routers that do not know the address yet create one;
     /// without it, they would drop the first packets (RFC 9131 section 4).

@@ -1,4 +1,4 @@
-//! Applier: the package for Fedora, RHEL and openSUSE.
+//! Applier: builds the RPM package for Fedora, RHEL and openSUSE.
 
 use std::fs;
 use std::path::{Path, PathBuf};

@@ -144,8 +144,8 @@ impl Address {
         self.known.clear();
     }
 
-    /// Records one datagram of another leader's connection list. If this host already has the VIP,
-    /// the connections are queued for reset immediately.
+    /// Records a datagram in which another host lists its clients' TCP connections to the VIP. If
+    /// the VIP has already moved here, queues those connections for reset at once.
     pub(super) fn received(&mut self, now: Timestamp, part: Part) {
         if self.stage != Stage::Here {
             return self.received.take(now, part);

@@ -192,10 +192,8 @@ impl Worker {
         }
     }
 
-    /// Does all work that is due, and returns when to call this again, as `(earliest, latest)`.
-    ///
-    /// Call it at `latest` if no command arrives. If one does, call it sooner, but not before
-    /// `earliest`.
+    /// Does all work that is due, and returns the `(earliest, latest)` time for the next call. The
+    /// caller waits until `latest`, or only until `earliest` if a command arrives.
     fn work(&mut self) -> (Timestamp, Timestamp) {
         if self.reset() {
             return (Timestamp::ZERO, clock::now() + PAUSE);

@@ -214,7 +214,7 @@ impl Commits {
     }
 }
 
-/// Returns whether a listing may succeed if it is retried at once: a change has interrupted it.
+/// Returns whether a concurrent change interrupted an nftables dump, which can be retried at once.
 fn is_passing(error: &io::Error) -> bool {
     matches!(error.raw_os_error(), Some(libc::EINTR | libc::EBUSY))
 }

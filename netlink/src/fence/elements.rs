@@ -57,9 +57,8 @@ impl Elements {
             .map(|set| self.message(libc::NFT_MSG_GETSETELEM, set, None))
     }
 
-    /// Returns the messages that add the VIP permanently to `held`, the set of VIPs that the fence
-    /// controls. The element has no timeout, and the renewal rules cannot give it one, so it stays
-    /// until it is deleted.
+    /// Returns the messages that put the VIP into the nftables set `held` with no timeout. It then
+    /// stays subject to our rules until it is deleted, however its lease is renewed.
     pub(super) fn pin(self) -> Vec<Message> {
         let never = Attribute::long(at::SET_ELEM_TIMEOUT, 0);
         let pinned = self.message(libc::NFT_MSG_NEWSETELEM, self.sets[0], Some(never));

@@ -25,7 +25,7 @@ pub(super) fn is_local(direction: i32, is_local: bool) -> [Attribute; 2] {
     meta_is(direction, LOOPBACK, is_local)
 }
 
-/// Matches packets that carry this [`tag`]. If `has_tag` is false, the match is inverted.
+/// Matches packets whose priority field is set to [`tag`], or all others if `has_tag` is false.
 pub(super) fn has_tag(tag: u32, has_tag: bool) -> [Attribute; 2] {
     meta_is(libc::NFT_META_PRIORITY, tag, has_tag)
 }

@@ -80,8 +80,9 @@ impl Attribute {
     }
 }
 
-/// Returns whether the kernel's attributes in `shown` match `attributes`. Attributes of other types
-/// are ignored, but extra attributes of an expected type are a mismatch.
+/// Compares the netlink attributes that the kernel returned (`shown`) with the expected
+/// `attributes`. Only the types that occur in `attributes` are compared, but for those, the kernel
+/// must not have returned any extra.
 pub(super) fn are_shown(attributes: &[Attribute], shown: &[u8]) -> bool {
     let is_first = |index: usize, kind| {
         !attributes

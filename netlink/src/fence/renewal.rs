@@ -69,12 +69,11 @@ impl Renewals {
         })
     }
 
-    /// Tells nftables to let the VIP's traffic pass for the rest of the lease at most, and returns
-    /// whether that succeeded. `left` returns the remaining lease time.
+    /// Lets the VIP's traffic through nftables for at most `left()`, the rest of the lease. Returns
+    /// whether that succeeded.
     ///
-    /// The timeout is set by sending a local packet that an nftables rule matches. The process may
-    /// be paused between calling `left` and sending that packet. So `left` is called again
-    /// afterwards, and a timeout that would outlast the lease is shortened.
+    /// The process may be paused between calling `left` and setting the timeout. So it calls `left`
+    /// again afterwards, and shortens a timeout that would outlast the lease.
     pub(super) fn give(
         &self,
         address: IpAddr,
@@ -96,9 +95,8 @@ impl Renewals {
             }
             has_given = true;
         }
-        // The renewal has failed, so make nftables block the VIP as soon as possible, by setting
-        // its timeout to the minimum of 20 ms. Skip this if the current timeout has less than 20 ms
-        // left, since resetting it would postpone the blocking.
+        // The VIP's lease could not be renewed, so have nftables block the VIP after the shortest
+        // possible timeout, 20 ms. If it would be blocked sooner anyway, change nothing.
         if has_given || self.lasts(address, MUTE.1) {
             self.send(address, Purpose::Renew, MUTE)?;
         }
@@ -114,11 +112,9 @@ impl Renewals {
         (step, length): (u8, Duration),
     ) -> io::Result<bool> {
         let end = Instant::now() + length.saturating_sub(TICK);
-        // We set the VIP's timeout by sending a local packet, which our nftables rule acts on and
-        // then drops. So a drop normally means success, but the host's own firewall may have
-        // dropped the packet instead. A `Renew` packet works only on a timeout that is still
-        // running. So for that kind, also check in our own records that the VIP's timeout has not
-        // expired.
+        // Our nftables rule drops this packet after setting the VIP's timeout, so a drop normally
+        // means success (unless the host's firewall dropped it). But `Purpose::Renew` has no effect
+        // on an expired timeout, so also check that the previous one is still running.
         let is_live = self.is_dropped(address, &steps::packet(address, purpose, step))?
             && (purpose == Purpose::Hold || self.lasts(address, Duration::ZERO));
         if is_live {
@@ -169,8 +165,8 @@ impl Renewals {
             Err(Errno::EPERM) => Ok(true),
             sent => sent.map(|_| false),
         };
-        // Send towards loopback first. If that fails because IPv6 is disabled on `lo`, use another
-        // destination: on any route, the packet passes our rule in the output hook.
+        // Sending to loopback fails if IPv6 is disabled on `lo`. Any other destination works as
+        // well, because our rule in the output hook sees the packet whatever its route.
         Ok(towards(loopback).or_else(|_| towards(other))?)
     }
 

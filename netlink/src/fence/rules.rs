@@ -67,8 +67,8 @@ const FROM_OTHERS: u32 = 0x7669_0020;
 
 const STEPS: &str = "lease-steps";
 
-/// The chain priorities before connection tracking and DNAT, and after SNAT, so that the rules see
-/// the addresses that are on the wire.
+/// `FIRST` runs a chain before connection tracking and DNAT, and `LAST` runs it after SNAT. Either
+/// way, the rules see the addresses that are on the wire.
 const FIRST: i32 = -500;
 const LAST: i32 = 500;
 
@@ -174,9 +174,9 @@ impl Table {
         messages
     }
 
-    /// Returns the chains that version 0.4 created, which survive an upgrade without a reboot. They
-    /// must be deleted: once the lease has expired, they also drop the VIP's packets that this host
-    /// merely forwards.
+    /// Returns the chains left by version 0.4 after an upgrade without a reboot. They must be
+    /// deleted, because they block too much: after a lease expires, this host could not even
+    /// forward packets for the VIP.
     pub(super) fn earlier_chains(self) -> impl Iterator<Item = Chain> {
         let names = ["incoming", "outgoing", "renew", "steps"].into_iter();
         names.map(move |name| self.chain(name, None, Vec::new()))
@@ -200,9 +200,8 @@ impl Table {
         let hooked =
             |name, hook, rule: &[&[Attribute]]| self.chain(name, Some(hook), vec![rule.concat()]);
         let steps = self.chain(STEPS, None, self.steps());
-        // The chain that handles the daemon's lease renewals has priority -501, just ahead of our
-        // other chains. Do not change that number: daemons of version 0.8 share these rules and
-        // expect it. The number also makes this chain run before a leftover one from version 0.4,
+        // Keep this chain's priority at -501: daemons of version 0.8 share these rules and expect
+        // it. It runs just before our other chains, and before any leftover chain of version 0.4,
         // which does not support the longer timeouts.
         let lease = |hook| self.chain("lease", Some((hook, FIRST - 1)), self.entry());
         let dropped = [drop()];
@@ -255,7 +254,8 @@ impl Table {
         }
     }
 
-    /// Loads the VIP from a renewal packet built by [`steps`].
+    /// Returns the nftables expression that reads the VIP from a packet built by [`steps`]. The
+    /// daemon sends such packets locally to renew a VIP's lease.
     fn subject(self) -> Attribute {
         let (source, destination) = self.addresses();
         field(if self == Self::Arp {
@@ -265,8 +265,8 @@ impl Table {
         })
     }
 
-    /// Returns the rules that match the daemon's renewal packets. Packets from the network cannot
-    /// reach these rules, and sending one locally needs `CAP_NET_RAW`.
+    /// Returns the rules that match the local packets with which the daemon renews a VIP's lease.
+    /// Sending one needs `CAP_NET_RAW`, and packets from the network cannot reach these rules.
     fn entry(self) -> Vec<Rule> {
         // When a lease starts, first add the VIP to the sets `live` and `held` with the longest
         // possible timeouts. Then jump to the chain `lease-steps`, which sets the real, earlier

@@ -20,7 +20,7 @@ const TRIES: usize = 4;
 #[derive(Debug)]
 pub struct Ruleset {
     pub(super) commits: Commits,
-    /// A separate socket for reads, because `commits` stays locked while a change is blocked.
+    /// A second socket, so that reads need not wait behind a slow write on `commits`.
     reads: Commits,
 }
 

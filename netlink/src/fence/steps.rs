@@ -17,9 +17,8 @@ const STEPS: [u64; 62] = [
     6800, 7600, 8600, 9600, 10_800, 12_000, 13_400, 15_000,
 ];
 
-/// The shortest timeout, as its position in `STEPS` (counted from 1) and its duration. Setting this
-/// timeout is how a lease is ended early, because old kernels do not let an nftables rule delete a
-/// set element.
+/// The shortest timeout after which nftables can block a VIP, with its index in `STEPS` (from 1).
+/// It is used to end a lease early, because old kernels do not let a rule delete a set element.
 pub(super) const MUTE: (u8, Duration) = (1, Duration::from_millis(STEPS[0]));
 
 pub(super) const LONGEST: Duration = Duration::from_millis(STEPS[STEPS.len() - 1]);
@@ -45,14 +44,13 @@ pub(super) fn all() -> impl Iterator<Item = (u8, Duration)> {
     (1..).zip(STEPS.map(Duration::from_millis))
 }
 
-/// Returns the longest supported timeout that does not exceed `left`, preceded by its position in
-/// `STEPS` (counted from 1).
+/// Rounds `left` down to a timeout in `STEPS`. Returns its index (from 1) and its duration.
 pub(super) fn within(left: Duration) -> Option<(u8, Duration)> {
     all().take_while(|(_, length)| *length <= left).last()
 }
 
-/// Returns the private ARP opcode that stands for the `step`th timeout in `STEPS`. An nftables rule
-/// matches frames with that opcode, and applies that timeout to the VIP.
+/// Encodes the `step`th timeout in `STEPS` as a private ARP opcode. That is how a frame tells our
+/// nftables rules which timeout to give the VIP.
 pub(super) fn operation(step: u8) -> u16 {
     ARP_OPERATIONS + u16::from(step)
 }
@@ -75,8 +73,8 @@ pub(super) fn packet(address: IpAddr, purpose: Purpose, step: u8) -> Vec<u8> {
     }
 }
 
-/// Builds the ARP frame that renews a lease through `lo`. As in an ARP probe, the VIP is the target
-/// and the sender IP is zero, so conflict detection ignores the frame.
+/// Builds an ARP frame that, when sent on `lo`, triggers our nftables rule for renewing the VIP's
+/// lease. Its sender IP is zero, as in an ARP probe, so conflict detection ignores it.
 pub(super) fn arp_frame(address: Ipv4Addr, purpose: Purpose, step: u8) -> Vec<u8> {
     let arp_for_ipv4 = [8, 6, 0, purpose as u8, 8, 0, 6, 4];
     [

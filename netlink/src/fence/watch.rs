@@ -86,7 +86,7 @@ impl Watch {
 pub(super) enum Change {
     /// A table, chain or rule was added or changed, possibly just by another daemon starting up.
     Touched,
-    /// A table was, or may have been, deleted together with the VIPs in its sets.
+    /// One of our nftables tables may have been deleted, losing the VIPs that it tracked.
     Removed,
 }
 
