@@ -42,24 +42,24 @@ pub enum Rule {
     /// late. Without this rule, the lifetime is rounded up and ignores that lateness, and nftables
     /// starts to drop the VIP's packets 1 s late.
     KernelLifetimeWithinLease,
-    /// A leader can write a voter list that lets standbys take over after a shorter wait. From
-    /// sending that list until it is certainly replaced, the leader keeps its lease within that
-    /// shorter wait. Without this rule, the leader would keep its long lease.
+    /// If the leader lets standbys take over after a shorter wait, it shortens its own lease to
+    /// match, for as long as the store may hold that permission. Without this rule, it would keep
+    /// its long lease.
     LeaseFollowsList,
     /// A session that has sent a request to release the lock never leads again, because the request
     /// may still take effect later. Without this rule, the session leads again when the release
     /// gets no response, and a restarted daemon is not told of the release.
     SpentSessionNeverLeads,
-    /// A host that is handed the lock verifies that with a consistent read before it leads. Without
-    /// this rule, the host trusts a watch response, however stale.
+    /// After a handover, the new leader confirms with a consistent read that it holds the lock.
+    /// Without this rule, it would trust a possibly stale watch response.
     HandedOverLockIsConfirmed,
     /// A dead daemon's session must not end too soon: one lock-delay after its end, a standby takes
     /// over, and the kernel must have removed the old VIP by then. Without this rule, the TTL of
     /// the check that ends the session is too short for that.
     LivenessOutlastsKernel,
-    /// A standby ends the leader's session only after a minimum time without heartbeats. That time
-    /// plus the lock-delay is long enough for a dead leader's kernel to remove the VIP. Without
-    /// this rule, a few missed heartbeats would suffice.
+    /// A standby does not end a silent leader's session too soon. If the leader has died, its
+    /// kernel needs time to expire the VIP before another host adds it. Without this rule, a few
+    /// missed heartbeats would end the session.
     HeartbeatTimeoutOutlastsKernel,
     /// A standby that hears neither the leader nor any other machine does not end the leader's
     /// session. Without this rule, the standby considers the leader dead, which deposes a healthy
@@ -81,27 +81,25 @@ pub enum Rule {
     /// leader needs the promises of the voters on every list that may be in the store. Without this
     /// rule, it considers only the last list that the store has acknowledged.
     EveryListApplies,
-    /// A leader may keep the VIP for 10 minutes without the store, while the peers that it has
-    /// listed as voters promise not to take the lock. Any other host has promised nothing, so it
-    /// waits for 10 minutes before it takes the lock. Without this rule, it would wait only as long
-    /// as a voter.
+    /// A host that is not one of the leader's voters waits 10 minutes before it takes an abandoned
+    /// lock, because the voters can extend the leader's lease for that long. Without this rule, it
+    /// would wait no longer than a voter.
     UnlistedWaitsLonger,
     /// The voters' promises extend a lease for less than 10 minutes (the vouching limit) after the
     /// store last confirmed the lock. After that time, a host that is not a voter may take the
     /// lock. Without this rule, the lease lasts as long as the voters reply.
     LeaseWithinUnlistedWait,
-    /// The lock's flags normally hold the id of the leader's voter list. If the list exists but
-    /// those flags were overwritten, the id is written back before any host takes the lock. Without
-    /// this rule, the lock would be taken as if the leader had no voters.
+    /// If another program overwrites the lock, the lock's reference to the leader's voter list is
+    /// restored before any host takes it. Without this rule, hosts would not know that voters may
+    /// still be extending the leader's lease.
     GuardIsRestored,
     /// A leader ignores a read of the lock that arrives out of order and shows an older state than
     /// it already knows. Without this rule, the leader returns to that state, and forgets the voter
     /// lists that it has written since.
     StaleConfirmationIsIgnored,
-    /// A leader may permit the fast takeover, in which standbys wait only briefly, but never in the
-    /// first voter list that it writes. So if a restarted daemon finds no list, no delayed write
-    /// can still give that permission, and a long lease is safe. Without this rule, the first list
-    /// could give the permission.
+    /// A leader's first voter list never enables the fast takeover, which needs a short lease.
+    /// Without this rule, a daemon could restart with that write in flight, find no list, and take
+    /// a long lease just before the write lands.
     ShortListFollowsList,
     /// While the voter list lets a standby take a lock that is still held (the fast takeover),
     /// reading the lock neither starts nor extends a lease, because a takeover may be in flight.
@@ -111,18 +109,16 @@ pub enum Rule {
     /// The peers' promises not to take the lock extend the leader's lease only while that lease is
     /// still valid. Without this rule, they also revive an expired lease.
     VouchNeedsLiveLease,
-    /// A standby takes the lock from a session that still holds it only if the leader has given
-    /// permission in the store. Without this rule, any standby on the leader's voter list could do
-    /// so.
+    /// A standby may take the lock away from a live session only if the leader has enabled this in
+    /// its voter list. Without this rule, any voter could do so at will.
     TakeoverNeedsFastList,
     /// A standby takes a lock that is still held no earlier than one lock-delay after it saw the
     /// lock's last change, because each write by the leader renews the lease. Without this rule,
     /// the standby counts only from its last reply to a heartbeat.
     TakeoverWaitsForIndex,
-    /// Each time a standby replies to a heartbeat, it promises to leave the lock alone for one
-    /// lock-delay. It keeps that promise even when it takes the lock from a session that still
-    /// holds it. Without this rule, it would count the lock-delay only from when it last saw the
-    /// lock change.
+    /// A standby takes the lock away from a silent leader only when one lock-delay has passed since
+    /// it last replied to a heartbeat, as that reply promised. Without this rule, it would count
+    /// only from the lock's last change.
     TakeoverWaitsForVouch,
     /// A fast takeover fails if the lock's index has changed, as it does when the leader writes.
     /// Without this rule, the takeover checks only which session holds the lock.
@@ -135,9 +131,8 @@ pub enum Rule {
     /// name or address, the leader forgets the old host. Without this rule, the new host's replies
     /// are credited to the old one, which therefore remains a voter.
     SecretHasOneHost,
-    /// Every running daemon makes itself known to the leader and watches the lock, even if it
-    /// cannot lead and has no session. Without this rule, the leader would know only the hosts that
-    /// are fit to lead, and only hosts with a session would watch the lock.
+    /// Every daemon registers with the leader and watches the lock, even one that cannot lead and
+    /// so has no session. Without this rule, only hosts with a session would take part.
     MemberNeedsNoSession,
     /// A leader that knows that it is unhealthy gives up the VIP. Without this rule, it does so
     /// only while the store confirms its lock.
@@ -172,17 +167,15 @@ pub enum Rule {
     /// Before a host leads under a new trigger key, it waits until the VIP stops answering probes.
     /// If some machine has answered, that wait gets longer. Without this rule, it does not.
     AnswerLengthensWait,
-    /// A group's very first leader must probe the VIP for a while before it leads. In a migration
-    /// from a program such as keepalived, the host named in a switchover runs these probes while
-    /// that program still holds the VIP there. Without this rule, the probes would start only after
-    /// the program has removed the VIP.
+    /// In a migration from a program such as keepalived, the chosen first leader runs its initial
+    /// probes of the VIP while that program still holds the VIP on the same host. Without this
+    /// rule, probing would start only after the VIP was removed.
     NamedHostPrepares,
     /// Only a host named in a switchover may do the wait for a new trigger key in advance, while
     /// another program still holds the VIP on that host. Without this rule, every host may.
     OnlyNamedHostPrepares,
-    /// A group's very first leader normally probes the VIP for a while, to be sure that it is
-    /// unused. A host that has skipped this wait steps down if another machine claims the VIP.
-    /// Without this rule, it would keep leading.
+    /// A group's first leader that skipped the usual check that the VIP is unused steps down if
+    /// another machine claims the VIP. Without this rule, it would keep leading.
     PreparedLeaderStepsDown,
     /// If the first leader of a new trigger key steps down because another machine has the VIP, it
     /// marks the lock as vacant, so that the next host must wait and probe too. Without this rule,
@@ -195,40 +188,36 @@ pub enum Rule {
     /// switchover request with a reserved target. Without this rule, the leader takes the target
     /// for an unknown host, and deletes the request.
     WarningIsHandled,
-    /// A machine warns the leader before it shuts down a store server that the quorum needs. If the
-    /// leader has no peers to extend its lease, it then lists itself in the store as its only
-    /// voter, which lets it keep the VIP during the outage. Without this rule, it would write no
-    /// such list.
+    /// A leader without peers prepares for an announced store outage by writing a voter list that
+    /// names only itself. That list lets it keep the VIP during the outage. Without this rule, it
+    /// would write no such list.
     WarnedLeaderListsItself,
     /// A leader lists itself as its only voter, which makes all other hosts wait for minutes if it
     /// fails, only after a warning that the store is about to lose its quorum. Without this rule,
     /// any leader without voters does so.
     LeaderOnlyListNeedsWarning,
-    /// A leader that has no voters except itself never permits a fast takeover, in which a standby
-    /// takes a lock that is still held. Without this rule, it could permit one.
+    /// A leader whose voter list names no other host never enables the fast takeover, in which a
+    /// standby takes a lock that is still held. Without this rule, that restriction is lifted.
     LeaderOnlyListIsNotFast,
     /// A leader relies on a voter list that names only itself once the store has acknowledged the
     /// write. Without this rule, it relies on the list as soon as it has sent it.
     LeaderOnlyListIsConfirmed,
-    /// A machine that is about to shut down a store server which the quorum needs writes a warning
-    /// key, and waits for the leader to delete it. The leader deletes the key only once the store
-    /// has accepted the voter list that lets it keep the VIP during the outage. Without this rule,
-    /// it would delete the key at once.
+    /// When warned of a planned store outage, the leader acknowledges by deleting the warning key.
+    /// It does so only after storing the voter list that lets it keep the VIP during the outage.
+    /// Without this rule, it would acknowledge at once.
     WarningWaitsForList,
     /// A warning to the leader that the store is about to lose its quorum expires after 30 s.
     /// Without this rule, it applies for as long as that host leads.
     WarningExpires,
-    /// A leader without peers lists itself as its only voter when it is warned that the store is
-    /// about to lose its quorum. It stops doing so once a peer replies to its heartbeats, because
-    /// that peer can extend its lease during the outage. Without this rule, the warning would still
-    /// apply after such a reply.
+    /// The leader cancels its preparation for an announced store outage once a peer replies to its
+    /// heartbeats, because that peer can extend its lease instead. Without this rule, the
+    /// preparation would stay in effect.
     VoterEndsWarning,
     /// A read that several groups share serves only the groups that requested it before it was
     /// sent. Without this rule, a group may join a read that is already in flight.
     ReadAnswersEarlierCalls,
-    /// Several groups can share one session. A group that has stopped using such a session is never
-    /// given it again. Without this rule, the group would get the session back as long as other
-    /// groups keep it alive.
+    /// A group that has left a session shared with other groups never uses that session again.
+    /// Without this rule, it could rejoin the session, which the other groups keep alive.
     DetachedSessionIsNotReused,
     /// A group that gives up a session does not destroy the session while other groups use it.
     /// Without this rule, it does.
@@ -240,9 +229,8 @@ pub enum Rule {
     /// Alongside vip-manager, a leader refuses a planned move if vip-manager has not removed the
     /// VIP in time. Without this rule, the leader releases the lock anyway.
     RemainingVipRefusesMove,
-    /// During a planned move, a leader appends `(leaving)` to its name in the lock's key, so that
-    /// vip-manager removes the VIP. If the leader finds that suffix while no move is pending, it
-    /// writes its plain name back. Without this rule, it would write the name back only when it
-    /// refuses a move.
+    /// Before a planned move, the leader appends `(leaving)` to its name in the lock, so that
+    /// vip-manager removes the VIP. It removes that suffix whenever no move is pending. Without
+    /// this rule, the suffix could stay after a cancelled move.
     VacatedKeyIsRestored,
 }

@@ -37,8 +37,8 @@ pub(super) struct Peer {
     led_at: Option<Timestamp>,
 }
 
-/// The commitments that this host has, or may have, made to the peer: promises not to take the VIP,
-/// and announcements that it uses only short leases.
+/// What this host has promised the peer: not to take the VIP, and to limit its own leases to 1 s.
+/// Includes promises that it may have made before a restart.
 #[derive(Debug, Default)]
 pub(super) struct Owed {
     /// The timestamp in the peer's last heartbeat, which this host echoes. The next two fields are
@@ -46,9 +46,8 @@ pub(super) struct Owed {
     pub(super) echo: u128,
     pub(super) promise: Duration,
     pub(super) short_for: Duration,
-    /// When this host last promised the peer not to take the VIP. Each promise is sent in reply to
-    /// a heartbeat from the peer, and the next field holds the timestamp that was in that
-    /// heartbeat.
+    /// When this host last promised the peer not to take the VIP. `promised_to` identifies the
+    /// heartbeat that the promise replied to.
     promised_at: Timestamp,
     promised_to: u128,
     /// When this host last made a promise that may have gone to another process of the peer, such
@@ -75,11 +74,10 @@ pub(super) struct PeerReport {
 }
 
 impl Peer {
-    /// Returns the initial state for a peer, given that this daemon started at `at`.
+    /// Returns the initial state for a peer. `at` is when this daemon started.
     ///
-    /// The daemon does not know what it told the peer before the restart, so it assumes the worst.
-    /// It acts as if it had made both possible promises at `at`, with their maximum durations: not
-    /// to take the VIP, and to use only short leases.
+    /// The daemon may have made promises to the peer before it restarted. To be safe, it assumes
+    /// that it has just promised not to take the VIP, and to use only 1 s leases.
     pub(super) fn after_start(params: &FollowerParams, at: Timestamp, times: Times) -> Self {
         let until = |rule, time| if params.keeps(rule) { at + time } else { at };
         Self {
@@ -95,8 +93,8 @@ impl Peer {
         }
     }
 
-    /// Records a heartbeat that the peer sent later than `after`. `busy_since` is when this host
-    /// began to hold or wait for the VIP, or `None` if it does neither.
+    /// Records a heartbeat from the peer. `after` is a lower bound on its send time. `busy_since`
+    /// is when this host began to hold or wait for the VIP, or `None` if it does neither.
     pub(super) fn record_beat(
         &mut self,
         params: &FollowerParams,
@@ -118,10 +116,8 @@ impl Peer {
             true => Timestamp::ZERO,
             false => after + surely(beat.short_for),
         };
-        // The peer's heartbeat may contain a promise not to take the VIP. Accept it only if the
-        // peer has already seen a heartbeat in which this host said that it holds or awaits the
-        // VIP. An older promise may be void, because the peer cancels its promises whenever this
-        // host reports being idle.
+        // Accept the peer's promise not to take the VIP only if the peer already knew that this
+        // host holds or wants the VIP. It cancels earlier promises when it sees this host idle.
         if busy_since.is_some_and(|since| since <= after) {
             if reported.promised_until < now {
                 reported.promised_since = now;
@@ -139,11 +135,9 @@ impl Peer {
             }),
             Claim::Pending | Claim::Lease => None,
         };
-        // A peer that is idle (it neither holds nor awaits the VIP) does not need our promise not
-        // to take the VIP, so cancel that promise. This is safe even if our latest promise is still
-        // on its way, because the peer ignores promises that reply to heartbeats from before it
-        // became idle. But do not cancel a promise that may have gone to another daemon process on
-        // the peer's host.
+        // An idle peer does not need our promise not to take the VIP, so cancel it. The peer
+        // ignores any such promise that is still in transit. Keep promises that may have gone to
+        // another daemon process on its host, which could still rely on them.
         let promised_at = match is_later(beat.stamp, self.owed.promised_to) {
             true => self.owed.promised_another_at,
             false => self.owed.promised_at,
@@ -158,9 +152,9 @@ impl Peer {
         is_later(self.owed.echo, beat.stamp)
     }
 
-    /// Records this host's reply to a heartbeat with this `stamp`. From `now`, this host must not
-    /// take the VIP for the duration `promise`, and must use only short leases for the duration
-    /// `short_for`.
+    /// Records the promises in this host's reply to the heartbeat `stamp`. `promise` is how long
+    /// this host will not take the VIP, and `short_for` is how long it will limit its leases to 1
+    /// s. Both count from `now`.
     pub(super) fn answer(
         &mut self,
         now: Timestamp,
@@ -212,8 +206,8 @@ impl Peer {
             .is_some_and(|idle| idle.from <= at && at <= idle.to)
     }
 
-    /// Returns the time by which any lease that the peer got from reading Patroni's leader key has
-    /// expired. The caller must know that the peer has not been the leader since `from`.
+    /// Returns when the peer's lease expires at the latest, given that Patroni's leader key has not
+    /// named the peer since `from`. Extensions through other hosts' promises are not considered.
     pub(super) fn reads_end(
         &self,
         params: &FollowerParams,
@@ -222,10 +216,9 @@ impl Peer {
     ) -> Timestamp {
         let is_short =
             from <= self.reported.short_until || !params.keeps(Rule::ShortWaitNeedsAnnouncement);
-        // The peer's lease ends at most one lock-delay after `from`. If the peer has announced that
-        // it uses only short leases, the lease ends sooner: 1 s after `from`. But the peer may have
-        // had a long lease until the announcement arrived, so do not move the end to before that
-        // arrival.
+        // A lease lasts one lock-delay, or 1 s if the peer has announced short leases. The
+        // announcement says nothing about the time before it arrived, so never return an earlier
+        // time than that.
         match is_short {
             true => (from + SHORT_LOCK_DELAY)
                 .max(self.reported.short_since)
@@ -234,12 +227,11 @@ impl Peer {
         }
     }
 
-    /// Returns when this host's promise to the peer, not to take the VIP, stops being binding.
-    /// `from` is when this host began to wait for the VIP.
+    /// Returns when this host is released from its promise not to take the VIP. `from` is when it
+    /// began to wait for the VIP.
     ///
-    /// The promise can end early, because the peer relies on it only while the Patroni on the
-    /// peer's host leads. It ends once that Patroni has responded 503 ("not the leader") for one
-    /// lock-delay without a break, counting no earlier than `from`.
+    /// The peer relies on the promise only while it is Patroni's leader. So the promise ends early
+    /// once the peer's Patroni has denied leading for one whole lock-delay after `from`.
     pub(super) fn promise_ends(
         &self,
         params: &FollowerParams,
@@ -264,8 +256,9 @@ fn surely(time: Duration) -> Duration {
     time - time / 50
 }
 
-/// Returns whether the same process sent both stamps, and sent `stamp` after `than`. Each process
-/// adds a random offset, so stamps of different processes are far apart.
+/// Compares two heartbeat timestamps. Returns `true` if both come from the same process and `stamp`
+/// is the later one. Each process adds its own random offset, so timestamps over 60 s apart are
+/// treated as unrelated.
 fn is_later(stamp: u128, than: u128) -> bool {
     (1..Duration::from_secs(60).as_nanos()).contains(&stamp.wrapping_sub(than))
 }

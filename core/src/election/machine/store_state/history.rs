@@ -568,18 +568,16 @@ impl History {
         restored.map_or(Timestamp::ZERO, |restored| restored.until)
     }
 
-    /// Returns the end of the wait after a restore from a snapshot, if this host has to wait much
-    /// longer than a lock-delay. Returns `None` otherwise.
-    ///
-    /// The longer wait applies if a leader elected after the snapshot had voters, and this host was
-    /// not among them. Those peers may still be extending that leader's lease.
+    /// Like `forgotten_until`, but only for the extra-long delay after a snapshot restore. That
+    /// delay applies if other hosts may be extending the previous leader's lease without this
+    /// host's knowledge.
     pub(crate) fn forgotten_unlisted_until(&self) -> Option<Timestamp> {
         let restored = self.restored.as_ref()?;
         restored.is_unlisted.then_some(restored.until)
     }
 
-    /// Returns whether `state` may end the wait that began when the store was restored from a
-    /// snapshot. That is so if one of these has happened since the restore:
+    /// Returns whether the lock has changed since the store was restored from a snapshot, in a way
+    /// that may end this host's safety delay after the restore:
     ///
     /// - A host has taken or released the lock.
     /// - An operator has forced a failover.
@@ -589,10 +587,8 @@ impl History {
             return false;
         };
         match state {
-            // A host that recreates a deleted key waits for one lock-delay anyway, so the wait
-            // after the restore is normally redundant. It is still needed if other hosts may be
-            // extending the lease of the leader from before the restore, because one lock-delay is
-            // then too short.
+            // Recreating a deleted key involves its own wait of one lock-delay. That is enough,
+            // unless other hosts may still be extending the previous leader's lease.
             LockState::Missing => !restored.is_unlisted,
             // The snapshot itself may contain an earlier forced failover, so accept only one that
             // was seen after the restore.

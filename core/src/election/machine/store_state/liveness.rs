@@ -20,28 +20,28 @@ use crate::election::time::Timestamp;
 
 #[derive(Debug, Default)]
 pub(crate) struct Liveness {
-    /// Whether the check's registration in Consul's agent describes this host as the leader. `None`
-    /// if the check is not registered.
+    /// Whether the daemon's liveness check was registered with Consul as a leader's (`true`) or a
+    /// standby's (`false`). `None` if it is not registered.
     registered_leads: Option<bool>,
     /// Whether the check may exist on an agent, even if we believe that the agent has lost it.
     may_exist: bool,
     refreshed_at: Option<Timestamp>,
-    /// The request in flight. The second value is `None` for a refresh. For a registration, it is
-    /// the request's `leads` parameter, which tells Consul's agent whether this host is the leader.
+    /// The pending request to update the liveness check. The `Option<bool>` is `Some(leads)` if the
+    /// request registers the check, and `None` if it only refreshes it.
     in_flight: Option<(Pending, Option<bool>)>,
     due: bool,
 }
 
 impl Liveness {
-    /// Records that the daemon's liveness check was registered at `at`, before creating a session.
-    /// A host without a session holds no lock, so that registration has `leads: false`.
+    /// Records that the daemon's liveness check was registered at `at`. This happens before a
+    /// session is created, so this host is not the leader yet.
     pub(crate) fn registered(&mut self, at: Timestamp) {
         self.registered_leads = Some(false);
         self.may_exist = true;
         self.refreshed_at = Some(at);
     }
 
-    /// Records that the agent may no longer know the check.
+    /// Marks the liveness check as unregistered, because Consul's agent may have lost it.
     pub(crate) fn forget(&mut self) {
         self.registered_leads = None;
     }
@@ -56,7 +56,8 @@ impl Liveness {
         self.registered_leads.is_some()
     }
 
-    /// Returns whether a process that stops should remove the check.
+    /// Returns whether the liveness check may still be registered in Consul, and so needs removing
+    /// at shutdown.
     pub(crate) fn may_exist(&self) -> bool {
         self.may_exist
     }
@@ -84,8 +85,7 @@ impl Liveness {
         outbox: &mut Outbox,
     ) {
         if self.in_flight.is_some() {
-            // Send only one request at a time. Leave `due` as it is, so that a later call can still
-            // send the refresh.
+            // Send only one request at a time. A pending refresh is postponed, not dropped.
             return;
         }
         let alive = core::mem::take(&mut self.due);
@@ -94,9 +94,8 @@ impl Liveness {
         };
         let interval = lease_params.refresh_interval(ttl);
         let wrong = self.registered_leads != Some(leads);
-        // The liveness check can be refreshed only after a response from the store, and those
-        // arrive about once per interval. So refresh even if this response is slightly early,
-        // because the next one would be too late.
+        // This code gets a chance to refresh about once per interval. Allow it to be slightly
+        // early, or jitter could double the time between refreshes.
         let due = self
             .refreshed_at
             .is_none_or(|at| now >= at + interval * 3 / 4);
@@ -109,9 +108,8 @@ impl Liveness {
             Call::PassLivenessCheck
         };
         self.refreshed_at = Some(now);
-        // The request's timeout is normally the refresh interval. With the fast takeover, that
-        // interval is shortened, and would be too tight for a slow store. Use a third of the TTL
-        // then.
+        // Time out after one refresh interval. If fast takeovers are enabled, that interval is too
+        // short for a slow store, so use a third of the TTL instead.
         let timeout = match lease_params.may_be_direct() {
             true => ttl / 3,
             false => interval,
@@ -120,7 +118,8 @@ impl Liveness {
         self.in_flight = Some((pending, wrong.then_some(leads)));
     }
 
-    /// Handles a response from the store. Returns whether `op` is a request for the liveness check.
+    /// Handles the response to a registration or refresh of the liveness check. Returns `false` if
+    /// `op` is some other request.
     pub(crate) fn completed(&mut self, op: OpId, result: &Result<Answer, Failure>) -> bool {
         let Some((_, registered_leads)) = self.in_flight.take_if(|(pending, _)| pending.op == op)
         else {

@@ -1,10 +1,10 @@
-//! Pure: the leader's side of vouching. Tracks the voters' replies, and maintains the voter list in
-//! the store. A voter *vouches* by promising not to take the lock for one lock-delay, which extends
-//! the leader's lease.
+//! Pure: lets the leader extend its lease through its peers, the *voters*. A voter *vouches* by
+//! replying to a heartbeat with a promise not to take the lock for one lock-delay. This module
+//! tracks those replies, and keeps the list of voters in the store up to date.
 //!
-//! Invariant: [`VoterSupport::vouched_at`] returns an instant only if every voter on every list that
-//! may be active in the store has vouched since that instant. [`voters`](crate::election::voters)
-//! has the safety argument.
+//! Invariant: [`VoterSupport::vouched_at`] returns an instant only if all voters have vouched since
+//! then. If it is uncertain which list the store holds, the voters of all possible lists count.
+//! [`voters`](crate::election::voters) has the safety argument.
 
 mod direct;
 mod hosts;
@@ -58,8 +58,8 @@ pub(crate) struct VoterSupport {
     /// The write of a voter list that is in flight, the lock index that it checks, and the list's
     /// number.
     writing: Option<(Pending, u64, Option<ListNumber>)>,
-    /// Whether a consistent read is needed to learn the lock's index, because a write has completed
-    /// or this host has just begun to lead.
+    /// Whether the lock must be read to learn its current modify index. That index is unknown after
+    /// each write, and when this host begins to lead.
     wants_confirmation: bool,
     /// The earliest time for the next write of the voter list.
     change_at: Timestamp,
@@ -74,8 +74,8 @@ pub(crate) struct VoterSupport {
     /// When a voter's reply was last overdue. `None` once all voters have replied steadily for
     /// `STEADY`.
     missed_at: Option<Timestamp>,
-    /// For the peer that has most recently stopped replying: the send time of the last heartbeat
-    /// that it answered.
+    /// The start of the most recent silence of any peer: the send time of the last heartbeat that
+    /// the peer answered.
     silent_since: Option<Timestamp>,
     /// When the last heartbeat was due. A leader that lists no voter but itself needs no replies,
     /// and extends its lease from this instant.
@@ -85,7 +85,7 @@ pub(crate) struct VoterSupport {
     warning: Option<Warning>,
 }
 
-/// The facts about the leader itself that determine which voter list it may write to the store.
+/// The leader's own state that is needed to build its list of voters.
 #[derive(Debug)]
 pub(crate) struct ListBasis {
     /// Why this leader cannot have voters, even if hosts reply to its heartbeats.
@@ -97,9 +97,8 @@ pub(crate) struct ListBasis {
     pub(crate) is_fenced: bool,
 }
 
-/// A list of voters that this leader has sent to the store. `number` identifies the list, and is
-/// also written into the lock's flags. It is `None` for a request that deletes the list and clears
-/// those flags.
+/// A request that this leader has sent to write or delete its voter list. `number` is the new
+/// list's ID, or `None` for a deletion.
 #[derive(Debug)]
 struct SentList {
     number: Option<ListNumber>,
@@ -126,8 +125,8 @@ impl VoterSupport {
         self.known.iter().find(|known| known.host == *host)
     }
 
-    /// Returns whether the host named `value` has reported that it also runs the store's raft
-    /// leader.
+    /// Returns whether the store's Raft leader runs on the host named `value`, according to that
+    /// host.
     pub(crate) fn runs_store_leader(&self, value: &str) -> bool {
         let mut known = self.known.iter();
         known.any(|known| known.host.value == value && !known.is_apart())
@@ -144,12 +143,11 @@ impl VoterSupport {
         self.known.iter().filter_map(|known| known.answered).max()
     }
 
-    /// Records the result of a consistent read that shows this host holding the lock. `index` is
-    /// the lock's modify index, and `number` identifies the voter list that is active in the store.
+    /// Records a consistent read that shows this host holding the lock. `index` is the lock's
+    /// modify index, and `number` is the ID of the voter list in the store.
     ///
-    /// Also forgets the lists whose writes can no longer succeed. Each list is written by a
-    /// compare-and-swap on the lock's index, so a write that expects another index is bound to
-    /// fail.
+    /// Also forgets pending list writes that expected another index, since their compare-and-swap
+    /// must fail.
     pub(crate) fn observe(&mut self, now: Timestamp, index: u64, number: Option<ListNumber>) {
         self.lists
             .retain(|list| list.index == index || number.is_some() && list.number == number);
@@ -176,18 +174,17 @@ impl VoterSupport {
         self.known.iter().map(|known| known.contact)
     }
 
-    /// Returns whether this leader has sent the voter list with this number, and that list may
-    /// still be active.
+    /// Returns whether `number` identifies a voter list from this process that is, or may be, in
+    /// the store.
     pub(crate) fn wrote(&self, number: Option<ListNumber>) -> bool {
         number.is_some() && self.lists.iter().any(|list| list.number == number)
     }
 
-    /// Returns the send time of the newest heartbeat that every voter has answered with a promise
-    /// not to take the lock. The leader's lease may be counted from that instant.
+    /// Returns the send time of the newest heartbeat that all voters have answered. Each answer is
+    /// a promise not to take the lock, so the lease may count from that time.
     ///
-    /// "Every voter" covers the list that is known to be in the store, and all lists sent since,
-    /// because the store may have applied any of them. Returns `None` if one of these voters has
-    /// never replied, or if the store may hold no list of ours.
+    /// This includes voters named in unacknowledged writes of the voter list. Returns `None` if a
+    /// voter has never answered, or if the store may have no list from this process.
     pub(crate) fn vouched_at(
         &self,
         lease_params: &LeaseParams,
@@ -195,10 +192,9 @@ impl VoterSupport {
     ) -> Option<Timestamp> {
         let active_list = self.active_list?;
         if !self.wrote(Some(active_list)) {
-            // The voter list in the store was written by the daemon that ran before a restart. That
-            // daemon may also have sent a newer list, which could still be applied and whose voters
-            // we do not know. So do not let heartbeat replies extend the lease until this process
-            // has written a list of its own.
+            // The stored voter list dates from before this daemon restarted. The old process may
+            // have had another write in flight, so we cannot be sure who the voters are until we
+            // have written our own list.
             return None;
         }
         let each = lease_params.keeps(Rule::EveryListApplies);
@@ -206,9 +202,9 @@ impl VoterSupport {
             .lists
             .iter()
             .filter(|list| each || list.number == Some(active_list));
-        // Each voter list includes the leader's own IP address. If that address has changed since,
-        // do not extend the lease under that list. A copy of this machine (a cloned VM) could get
-        // the old address, find itself on the list, and take over too early.
+        // Do not rely on a voter list that names this leader by an IP address that it no longer
+        // has. A clone of this VM could get that address, mistake itself for a voter, and so take
+        // the lock too early.
         let has_moved = |list: &SentList| list.address.is_some() && list.address != address;
         if lists
             .clone()
@@ -227,12 +223,11 @@ impl VoterSupport {
         }
     }
 
-    /// Returns whether the response to the lock read `sent` is outdated and must be ignored. It is
-    /// if another response, with a higher lock index, arrived while this read was in flight. Going
-    /// back to the lower index would make the leader forget voter lists that it has sent since, and
-    /// that may be active in the store.
+    /// Returns whether the response to the read `sent` arrived out of order: while it was in
+    /// flight, another response showed a newer state of the lock. Acting on it would make the
+    /// leader forget its latest voter lists.
     ///
-    /// A read that was sent after that other response is never ignored. If its index is lower, the
+    /// A read sent after that other response is never out of order. If it shows an older state, the
     /// store was restored from a snapshot.
     pub(crate) fn is_overtaken(
         &self,
@@ -252,8 +247,8 @@ impl VoterSupport {
         self.active_list = None;
     }
 
-    /// Forgets the lock's index, because this host begins to lead after a time in which it did not
-    /// hold the lock, or was not sure of it.
+    /// Discards the cached modify index of the lock. Called when this host starts or resumes
+    /// leading, since the lock may have changed in the meantime.
     pub(crate) fn forget_lock_index(&mut self, lease_params: &LeaseParams) {
         (self.lock_index, self.min_index) = (None, None);
         // Read the lock's index at once, because the list of voters is written by a
@@ -262,17 +257,16 @@ impl VoterSupport {
         self.wants_confirmation |= lease_params.may_be_direct();
     }
 
-    /// Resets the state left from the last time that this host led. Called when it becomes the
-    /// leader again. This clears the decision whether to permit a fast takeover, and any warning
-    /// that the store is about to lose its quorum.
+    /// Clears the takeover settings and quorum warnings left from this host's previous time as
+    /// leader. Called when it becomes the leader again.
     pub(crate) fn forget_mode(&mut self) {
         (self.wants_direct, self.must_write) = (false, false);
         (self.obstacle, self.missed_at, self.warning) = (None, None, None);
     }
 
-    /// Returns whether our session has lost the lock, but no other host has held it since. The
-    /// evidence is that the free lock still has this host's name, and refers to a list of voters
-    /// that this process wrote. If so, also records the lock's index.
+    /// Returns whether this host was the last holder of the lock, which is now free because our
+    /// session ended. The lock then still contains this host's name and the ID of our voter list.
+    /// If so, also records the lock's index.
     pub(crate) fn is_left_to_us(
         &mut self,
         now: Timestamp,
@@ -313,7 +307,8 @@ impl VoterSupport {
         }
     }
 
-    /// Writes a new voter list if the active one is not as wanted, and a write is allowed now.
+    /// Updates the list of voters in the store if it is out of date. Writes are rate-limited, and
+    /// only one is in flight at a time.
     pub(crate) fn write_list(
         &mut self,
         now: Timestamp,
@@ -332,14 +327,9 @@ impl VoterSupport {
         let usual = params.lease_params;
         let direct = usual.direct();
         let is_kept = basis.is_fenced || !usual.keeps(Rule::LeaseFollowsList);
-        // A voter list can allow standbys to take the lock after a short wait (the fast takeover).
-        // Never allow that in the first list, only in one that replaces another. Otherwise this
-        // could happen:
-        //
-        // 1. The daemon sends a first list that allows the fast takeover, and restarts.
-        // 2. The new process finds no list in the store, and so takes a long lease.
-        // 3. The delayed write is applied, and a standby takes over while that lease is still
-        //    running.
+        // The first voter list must not enable the fast takeover, which needs a short lease. If the
+        // daemon restarted with that write in flight, it would find no list and take a long lease.
+        // The write could then land, and let a standby take over during that lease.
         let active_list = self.active_list;
         let follows_list = active_list.is_some() || !usual.keeps(Rule::ShortListFollowsList);
         let is_direct = self.wants_direct && is_kept && follows_list;
@@ -357,10 +347,9 @@ impl VoterSupport {
                 && list.is_direct == is_direct
                 && list.address == address
         };
-        // Skip the write if the store has the wanted voter list, and no different list may still
-        // arrive. An earlier write that got no response can take effect at any time while the
-        // lock's index stays the same. If that write had a different list, write again, which
-        // changes the index and so cancels it.
+        // Skip the write only if the stored voter list and all unacknowledged writes already have
+        // the wanted content. An unacknowledged write can still be applied later, unless a new
+        // write supersedes it.
         let is_right = match self.wrote(active_list) {
             true => self.lists.iter().all(is_as_wanted) && !self.must_write,
             false => active_list.is_none() && !is_guarded,
@@ -381,8 +370,8 @@ impl VoterSupport {
         let host = |machine| Host {
             value: params.value.clone(),
             machine,
-            // A leader without a UDP address lists the unspecified address. No host has that
-            // address, so no clone mistakes this entry for its own.
+            // Without a UDP address, use `0.0.0.0` as a placeholder. It matches no host, so a copy
+            // of this VM cannot mistake the entry for its own.
             address: address.or(Some((Ipv4Addr::UNSPECIFIED, 0).into())),
         };
         let leader = params.options.machine.map(host);
@@ -393,8 +382,8 @@ impl VoterSupport {
             unlisted_wait: usual.unlisted_wait(),
             hosts: leader.into_iter().chain(others.iter().cloned()).collect(),
         });
-        // From now on, the store may apply this list at any time, so the lease needs the promises
-        // of its voters too.
+        // Record the new voter list before sending it, because the store may apply it even if we
+        // never get a response.
         self.lists.push(SentList {
             number,
             address,
@@ -468,9 +457,7 @@ impl VoterSupport {
         let answering = |known: &&KnownHost| known.answered.is_some_and(|at| now < at + silent_for);
         let mut voters: Vec<&KnownHost> = self.known.iter().collect();
         voters.retain(answering);
-        // If several hosts have the same name, such as a VM and its clone, list only one as a
-        // voter. If this leader fails, the others must wait as long as any non-voter before they
-        // take the lock.
+        // If several hosts share a name, such as a VM and its clone, make only one of them a voter.
         voters.dedup_by(|one, other| one.host.value == other.host.value);
         let is_any_ready = voters.iter().any(|voter| voter.is_ready);
         if voters

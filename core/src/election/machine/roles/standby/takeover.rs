@@ -63,10 +63,9 @@ pub(super) struct HeldLock {
 }
 
 impl HeldLock {
-    /// Returns how long this host waits before it takes the lock from a silent leader whose session
-    /// still holds it (the fast takeover). Returns `None` if it may not do so. The leader's list of
-    /// voters must permit the takeover and name this host, and this host must have seen the leader
-    /// hold the lock with that list.
+    /// Returns how long this host must wait before taking the lock away from a silent leader.
+    /// Returns `None` unless the leader's current voter list names this host and allows such a
+    /// takeover.
     fn lock_delay(&self, core: &MachineContext) -> Option<Duration> {
         let voters = core.voters_of(self.list)?;
         let is_direct =
@@ -97,8 +96,8 @@ impl HeldLock {
         Some(self.lease_over_at(core)?.before(listening(core)))
     }
 
-    /// A takeover requires a fresh consistent read of the lock, sent at or after `read_at`. Returns
-    /// when the response to such a read arrived, or `None` if there has been none.
+    /// Returns the time at which the last check of the lock before a takeover completed. Returns
+    /// `None` if there has been no such read, or if it was sent too early to count.
     fn confirmed_at(&self, core: &MachineContext) -> Option<Timestamp> {
         let (sent, answered) = self.confirmation?;
         (sent >= self.read_at(core)?).then_some(answered)
@@ -154,18 +153,17 @@ impl Standby {
         }
     }
 
-    /// Makes the next attempt at a fast takeover start with another consistent read.
+    /// Forces the lock to be read again before the next takeover attempt.
     pub(super) fn forget_holder_confirmation(&mut self) {
         if let Some(held) = &mut self.held {
             held.confirmation = None;
         }
     }
 
-    /// Returns the deadline for the next consistent read while possibly no host has the VIP. The
-    /// read is sent even if earlier reads are still in flight, or have failed.
+    /// Returns the time of the next read of the lock, in situations where the VIP may be down: this
+    /// host is about to take over, or its own lease has just expired. Returns `None` otherwise.
     ///
-    /// This applies to a standby that is preparing a fast takeover, and to a leader whose lease has
-    /// just expired. Returns `None` otherwise.
+    /// These reads are urgent, so they do not wait for earlier ones to complete.
     pub(super) fn urgent_confirmation_at(&self, core: &MachineContext) -> Option<Timestamp> {
         let unproven = self
             .held
@@ -196,10 +194,8 @@ impl Standby {
             let at = self.urgent_confirmation_at(core)?;
             return Some((at, DeadlineReason::Silence, Request::Confirmation));
         };
-        // A leader whose lease has expired keeps sending heartbeats, but no longer asks for
-        // promises in them. So a heartbeat that is newer than our last promise shows a live leader
-        // without a lease. Before taking over, give that leader one lock-delay to regain its lease
-        // by writing to the lock.
+        // A heartbeat that did not ask us to extend the lease comes from a leader that is alive,
+        // but whose lease has expired. Give it one lock-delay to recover before taking over.
         let grace = match core.listener.last_heartbeat_at() > core.vouching.last_at() {
             true => held.lock_delay(core)?,
             false => listening(core),
@@ -219,8 +215,8 @@ impl Standby {
                 .ranked_acquire_at(own, free_at, false)
                 .max(core.flaps.campaign_after()),
             None if core.vip.is_off() && is_only_voter => free_at,
-            // This host cannot lead, so it would only release the lock for others. Wait until the
-            // voters that can lead have had their chance to take the lock.
+            // This host cannot lead, so its request only frees the lock. Delay it, so that a host
+            // that can lead gets to take the lock first.
             None if core.vip.is_off() => free_at + AFTER_ALL_RANKS,
             None => return None,
         };

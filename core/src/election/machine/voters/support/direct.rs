@@ -20,17 +20,16 @@ use crate::election::status::LongLeaseReason;
 use crate::election::time::Timestamp;
 use crate::election::voters::{ListNumber, VoterKind};
 
-/// After a late heartbeat reply, how long all voters must reply on time before the leader permits
-/// the fast takeover again. The value is just under 1 s, so that this wait plus the following write
-/// to the store take less than a second.
+/// How long all peers must answer heartbeats on time before the leader switches back to fast
+/// failover after a late reply. Just under 1 s, to leave time for the write to the store within a
+/// second.
 const STEADY: Duration = Duration::from_millis(900);
 
 impl VoterSupport {
     /// Returns the lease timing that this leader must use: either `usual`, or a shorter one.
     ///
-    /// A leader can permit standbys to take its lock after a shorter wait (the fast takeover), and
-    /// its lease must then be shorter too. So the short timing applies if the leader intends to
-    /// give that permission, or if the store may already have it.
+    /// The lease must be short whenever standbys may be allowed to take over after a short wait.
+    /// That includes the time just before the leader allows it.
     pub(crate) fn tenure_params(&self, usual: LeaseParams) -> LeaseParams {
         let is_direct = self.wants_direct || self.may_have_direct_list();
         match is_direct && usual.keeps(Rule::LeaseFollowsList) {
@@ -39,8 +38,8 @@ impl VoterSupport {
         }
     }
 
-    /// Returns whether this process may have permitted a fast takeover. That is so if it has sent
-    /// the store a voter list with that permission, and the list is active or may yet be applied.
+    /// Returns whether standbys may currently be allowed to take the lock away from this leader.
+    /// The permission is part of the voter list, so unacknowledged writes of that list count too.
     pub(crate) fn may_have_direct_list(&self) -> bool {
         self.lists.iter().any(|list| list.is_direct)
     }
@@ -73,8 +72,8 @@ impl VoterSupport {
         list.is_some() && !self.wrote(list) && !self.read_gives_lease(list, lease_params)
     }
 
-    /// Decides whether the voter list should permit a fast takeover, which also selects the short
-    /// or the long lease.
+    /// Chooses between a short lease, which lets standbys take over quickly if this leader fails,
+    /// and a long lease, which tolerates more delay.
     pub(crate) fn choose_params(
         &mut self,
         now: Timestamp,
@@ -98,9 +97,8 @@ impl VoterSupport {
         } else {
             self.missed_at.map(|_| LongLeaseReason::MissedVoter)
         };
-        // Permitting the fast takeover means switching to a shorter lease, which counts from the
-        // same start as the current one. Switch only if more than half of the shorter lease is
-        // still ahead. Otherwise it could expire before the next heartbeat replies extend it.
+        // Shortening the lease makes it expire sooner. Do so only if over half of the short lease
+        // would remain, so that there is time to renew it.
         let shortened = Lease::new(usual.direct(), lease.confirmed_at());
         let may_begin = shortened.left(now) > usual.direct().span() / 2;
         let was_wanted = self.wants_direct;
@@ -177,8 +175,8 @@ impl VoterSupport {
             .filter(|_| self.missed_at.is_none())
     }
 
-    /// Returns when the slowest voter's reply becomes overdue. Returns `None` in a process with
-    /// many groups, which processes too few of the replies to tell.
+    /// Returns the deadline for the slowest voter's next heartbeat reply. Returns `None` if the
+    /// daemon runs so many groups that it does not track every reply.
     fn voter_due_at(&self, params: &Params, address: Option<SocketAddr>) -> Option<Timestamp> {
         let vouched_at = self
             .vouched_at(&params.lease_params, address)
@@ -186,8 +184,8 @@ impl VoterSupport {
         Some(vouched_at + params.voter_timeout())
     }
 
-    /// Returns why the fast takeover is unavailable, or is about to become so. Returns `None` if it
-    /// is available.
+    /// Returns the reason why this leader uses, or is switching to, a long lease and thus slower
+    /// failover. Returns `None` if fast failover is in effect.
     pub(crate) fn long_lease_reason(&self) -> Option<LongLeaseReason> {
         let in_force = |list: &SentList| list.is_direct && list.number == self.active_list;
         let is_direct = self.lists.iter().any(in_force);
