@@ -216,8 +216,8 @@ impl GroupReport {
         reported::Statement::read(text.unwrap_or_default(), &self.why_codes)
     }
 
-    /// Returns whether another host uses this host's name, and this host is not the leader. If the
-    /// store then shows that name as leader, it means the other host.
+    /// Returns whether this host is a non-leader that shares its name with another host. In that
+    /// case, finding our name in the lock does not mean that we lead.
     pub(crate) fn is_idle_twin(&self) -> bool {
         self.twin.is_some() && self.role != Role::Leader
     }

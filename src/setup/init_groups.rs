@@ -49,8 +49,8 @@ pub(super) fn add(
             warnings.push(unchecked);
         }
     }
-    // Put the groups in the same order on every host: the order determines the heartbeat ports, and
-    // a shared config file has one port for all hosts.
+    // A group's heartbeat port depends on its position in the list. When all hosts share a config
+    // file, they must agree on that port, so sort every host's groups like the first host's.
     if let (Some((first, others)), true) = (lists.split_first_mut(), site.shares_files) {
         for list in others {
             list.sort_by_key(|group| first.iter().position(|other| other.name == group.name));

@@ -127,9 +127,8 @@ async fn write_tombstones(
     pending: &Pending<'_>,
     is_first_time: bool,
 ) -> anyhow::Result<()> {
-    // If this machine is a witness, leave the write to the other hosts. A witness never holds a
-    // VIP, so `join` has not checked the new VIPs here. It may still reject the same changes when
-    // it runs on the other hosts.
+    // A witness must not record the VIP changes in etcd. It never holds a VIP, so `join` has not
+    // validated the new VIPs here, and might yet reject them on the other hosts.
     if join.machine.is_witness {
         return Ok(());
     }

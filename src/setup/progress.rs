@@ -29,7 +29,7 @@ pub(super) struct Progress<'a> {
 }
 
 impl<'a> Progress<'a> {
-    /// Returns the progress of a site on which no machine has applied a change.
+    /// Returns the initial state, in which no machine has applied any VIP change.
     #[cfg(test)]
     pub(super) const fn none(join: &'a JoinFile) -> Self {
         let made = BTreeMap::new();
@@ -149,8 +149,8 @@ impl<'a> Progress<'a> {
         &made[pairs.take_while(|(made, listed)| made == listed).count()..]
     }
 
-    /// Returns whether `host` has not yet applied the change at index `position`. Always `false`
-    /// for this machine and for witnesses.
+    /// Returns whether `host` has yet to apply the VIP change `join.site.changes[position]`. Always
+    /// `false` for this machine and for witnesses.
     pub(super) fn is_behind(&self, host: &str, position: usize) -> bool {
         host != self.join.machine.name
             && !self.machine(host).is_some_and(|machine| machine.is_witness)

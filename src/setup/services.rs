@@ -127,7 +127,7 @@ impl Services {
         }
     }
 
-    /// Returns whether `join` installs the file of `group`, if that is missing.
+    /// Returns whether `join` should create the config file for `group` when none exists.
     pub(super) fn installs(&self, group: &str) -> bool {
         !self.is_skipped(group) || self.to_edit.contains(group)
     }
@@ -136,8 +136,8 @@ impl Services {
         self.skipped.contains_key(group)
     }
 
-    /// Returns whether this `join` will start `group` on this machine for the first time, provided
-    /// that it has a config file.
+    /// Returns whether `join` is about to start the daemon for `group` for the first time on this
+    /// machine. Assumes that the group's config file exists.
     pub(super) fn is_first_start(&self, group: &str) -> bool {
         !self.started.contains(group) && !self.is_skipped(group)
     }
@@ -224,8 +224,8 @@ async fn started_by_earlier_version(join: &JoinFile, etcd: &Etcd<'_>) -> (BTreeS
             hosts.is_some_and(|hosts| hosts.contains(&join.machine.name))
         })
     };
-    // Also check the journal: etcd has no trace of the daemon if the operator retired this host or
-    // deleted the group's keys.
+    // The journal can also show that the daemon has run here before. etcd no longer shows that if
+    // the operator has retired this host or deleted the group's keys.
     let has_logged = |name: &String| {
         let unit = files::unit(name);
         system::run("journalctl", &["--quiet", "--lines=1", "--unit", &unit])

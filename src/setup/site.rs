@@ -64,8 +64,8 @@ pub(super) struct Machine {
 pub(super) struct JoinFile {
     pub(super) machine: Machine,
     pub(super) site: Site,
-    /// Whether the etcd cluster is known to exist already, as for a file from `init --update`. If
-    /// so, `join` does not bootstrap a new one.
+    /// True if the etcd cluster is known to exist, so `join` must not bootstrap a new one. For
+    /// example, `init --update` sets this.
     #[serde(default)]
     pub(super) has_cluster: bool,
     pub(super) certificate: String,

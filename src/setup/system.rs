@@ -107,8 +107,8 @@ pub(super) fn lock() -> anyhow::Result<fs::File> {
     }
 }
 
-/// Removes systemd's dangling symlinks to the runtime directories of stopped services, and finally
-/// the file of the [`lock`].
+/// Removes systemd's dangling symlinks to the runtime directories of stopped services. Then deletes
+/// the lock file that [`lock`] uses.
 pub(super) fn clear_runtime_files() -> anyhow::Result<()> {
     let paths = fs::read_dir("/run")
         .context("listing /run")?
@@ -195,9 +195,10 @@ pub(super) fn load_for(
     )
 }
 
-/// Loads a group's configuration as if the `written` files were on disk. Environment variables are
-/// ignored, since the daemon's differ from this command's. Only with `is_strict` are conflicts with
-/// other groups' files and missing interfaces detected.
+/// Loads a group's configuration as if the `written` files were on disk. Ignores environment
+/// variables, because the daemon will run in a different environment.
+///
+/// With `is_strict`, also checks for missing interfaces and for conflicts with other groups' files.
 fn load_with(name: &str, written: &[File], is_strict: bool) -> anyhow::Result<Config> {
     let host_name = nix::unistd::gethostname()?;
     let sources = Sources {
@@ -215,8 +216,8 @@ fn load_with(name: &str, written: &[File], is_strict: bool) -> anyhow::Result<Co
         host_name: &host_name.to_string_lossy(),
     };
     let config = config::load(&Flags::for_file(files::configuration(name)), &sources)?;
-    // Treat a conflicting file without a service as an error too, because `join` may be about to
-    // enable services for both files.
+    // Reject two conflicting config files even if one has no service yet, because `join` may be
+    // about to enable a service for each.
     if let Some(DirectoryWarning::Duplicate(what)) = config.directory_warnings.first() {
         anyhow::bail!("{what}");
     }

@@ -116,8 +116,11 @@ pub(super) async fn revert_changes(etcd: &Etcd<'_>, changes: &[Change]) -> anyho
     execute(etcd, &operations).await
 }
 
-/// Returns a transaction that deletes a VIP's tombstone. It also clears the record that the group
-/// has held the VIP, because another server may have been given the VIP in the meantime.
+/// Returns a transaction that lets a group use a removed VIP again, by deleting the removal marker
+/// (tombstone).
+///
+/// Another server may have been given the VIP meanwhile. So the transaction also clears the record
+/// that the group has held it, which makes the daemons check first that it is free.
 fn clear_tombstone(name: &str, address: IpAddr) -> Value {
     let [tombstone, held] = [removed_key, held_key].map(|key| key(&trigger_key(name), address));
     json!({"request_txn": {
@@ -177,8 +180,9 @@ fn forget_leader(name: &str, hosts: &[String]) -> Value {
     })
 }
 
-/// Wraps `operation` in a transaction that skips it if a step with this `number` or a higher one
-/// was already applied to `subject` (a VIP or the group's name).
+/// Wraps `operation` in an etcd transaction that keeps it from being repeated or applied out of
+/// order. `number` is its sequence number. It is skipped if `subject` (a VIP or the group's name)
+/// has already had a write with that number or a higher one.
 fn once(group: &str, subject: &str, number: usize, operation: &Value) -> Value {
     let key = format!("{STEPS}/{group}/{subject}");
     // Zero-pad the numbers, because etcd compares values bytewise. The write is in the failure

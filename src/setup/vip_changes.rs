@@ -55,7 +55,8 @@ impl<'a> Pending<'a> {
         &self.join.site.changes[self.done..]
     }
 
-    /// Returns the index of the first change that this run applies to the config files.
+    /// Returns the index in `join.site.changes` of the first VIP change that still has to be
+    /// applied to this machine's config files. A new machine has none to apply.
     pub(super) const fn first(&self) -> usize {
         match self.is_new_machine {
             true => self.join.site.changes.len(),
@@ -79,8 +80,8 @@ impl<'a> Pending<'a> {
         new.collect()
     }
 
-    /// Returns whether this run removes `group` from this machine. The `.join` file may still list
-    /// a new group with the same name.
+    /// Returns whether a pending change removes `group` from this machine. This is true even if a
+    /// new group then reuses the name.
     pub(super) fn removes(&self, group: &str) -> bool {
         let mut removed = self.changes().iter().filter_map(Change::removed_group);
         !self.is_new_machine && removed.any(|(name, _)| name == group)

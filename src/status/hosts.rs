@@ -17,8 +17,8 @@ pub(crate) const MAX_CHANGES: usize = 20;
 /// How long a host that has left the group is still listed.
 const FORGET_AFTER: Duration = Duration::from_secs(24 * 60 * 60);
 
-/// The maximum number of listed hosts, which equals the limit on a group's candidates plus
-/// witnesses.
+/// The maximum number of hosts to list: enough for a group that has the maximum number of both
+/// candidates and witnesses.
 const MAX_HOSTS: usize = 2 * GroupRead::MAX_CANDIDATES;
 
 /// The minimum time for which a host must keep a role for the role to appear in the host's history.
@@ -254,7 +254,8 @@ impl Hosts {
     }
 }
 
-/// Removes and returns the host's last change if the resulting role lasted for less than `MIN_SHOWN_DURATION`.
+/// Removes the host's latest role change from `changes` and returns it, if the host kept the new
+/// role for less than `MIN_SHOWN_DURATION`.
 fn take_brief_change(
     changes: &mut VecDeque<HostChange>,
     host: &Host,

@@ -7,8 +7,8 @@ use vip_core::election::voters::{ListNumber, Voters};
 
 use super::{GroupReport, Role};
 
-/// Who is asking for the leader. This decides which source is trusted as more recent: the lock in
-/// the store, or the local daemon's report.
+/// The kind of process that is working out which host leads. The lock in the store and the local
+/// daemon's report can disagree, and which of them is fresher depends on the caller.
 #[derive(Clone, Copy)]
 pub(crate) enum Viewer<'a> {
     /// The daemon. Its election state is at least as recent as its last read of the lock.
@@ -97,8 +97,8 @@ fn is_sessionless_leader(
         _ if leader == VACANT => false,
         Some(daemon) if daemon.leader.as_deref() == Some(leader) => true,
         Some(daemon) if daemon.value == leader || is_listed(daemon) => false,
-        // Another machine now runs under the leader's name. The service registration may be that
-        // machine's, so it cannot show that the old leader still leads.
+        // A second machine now uses the leader's host name. The service registration under that
+        // name may come from either machine, so it is no evidence that the leader is still active.
         _ if entries.candidates.iter().any(has_same_name) => false,
         Some(_) | None => hosts
             .iter()

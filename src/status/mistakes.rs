@@ -1,5 +1,5 @@
-//! Pure: the messages that the log, `status` and `doctor` share for a misconfigured trigger key,
-//! VIP, store or port on one host.
+//! Pure: messages about configuration mistakes on one host, such as a wrong trigger key, VIP, store
+//! or port. The log, `status` and `doctor` all use them.
 
 use std::net::IpAddr;
 

@@ -128,8 +128,8 @@ pub(crate) struct HostDetails {
     pub part: HostState,
     /// Since when the host has had this role, if known.
     pub since: Option<String>,
-    /// True if the field `since` is only the time of the first observation, so that the host may
-    /// have taken on its role earlier.
+    /// True if the host may have had its role for longer than `since` suggests, because `since` is
+    /// only when we first observed the role.
     pub longer: bool,
     /// Why the host cannot lead. `None` if the page already shows that as a problem or a note.
     pub why: Option<String>,

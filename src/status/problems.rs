@@ -83,7 +83,8 @@ impl Shown {
         new
     }
 
-    /// Like [`add`](Self::add), but returns `None` if the page has the whole sentence already.
+    /// Like [`add`](Self::add), but returns `None` if the status page already shows all of
+    /// `sentence`.
     pub(super) fn add_if_new(&mut self, sentence: &str) -> Option<String> {
         (!self.has(sentence)).then(|| self.add(sentence))
     }

@@ -1,4 +1,4 @@
-//! Pure: whether this host leads a group, or could lead it next.
+//! Pure: decides whether this host is a group's leader, or is ready to become it.
 
 use vip_core::election::health::Health;
 use vip_core::election::status::Feature;

@@ -107,8 +107,10 @@ impl StatusRegistry {
         self.host_reasons.clone()
     }
 
-    /// Returns the data for the status page: a summary of all groups, and the details of the group
-    /// `open`. The summary is omitted if its ID equals `list`, the one that the client already has.
+    /// Returns the data for the status page: a summary of all groups, and details of one.
+    ///
+    /// The `open` argument selects the group to show in detail. The `list` argument is the ID of
+    /// the client's cached summary; if that is still current, the summary is omitted.
     pub(crate) fn overview(
         &self,
         at: SystemTime,

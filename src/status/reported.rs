@@ -45,8 +45,8 @@ impl Reported {
         }
     }
 
-    /// Returns the fixed text that stands for this state in messages. Version 0.8 writes this text,
-    /// and searches other hosts' messages for it to detect the state.
+    /// Returns the phrase that describes this state in status messages. Do not reword it: hosts
+    /// that run version 0.8 recognize the state by this exact text.
     pub(crate) const fn phrase(self) -> &'static str {
         match self {
             Self::Drained => "drained",
@@ -104,7 +104,8 @@ impl Statement {
         self.states.contains(&state)
     }
 
-    /// Returns whether another program has the VIP on the host, so that the host could inherit it.
+    /// Returns whether another program, such as keepalived, holds the VIP on the host, so that
+    /// vip-elector could take it over there.
     pub(crate) fn is_inheritable(&self) -> bool {
         self.has(Reported::ForeignAddress) || self.has(Reported::Prepared)
     }

@@ -1,5 +1,5 @@
-//! Pure: formats and parses timestamps within sentences. JSON and other hosts get the absolute
-//! time, while output for people shows the age.
+//! Pure: formats and parses timestamps in status messages, as in "unhealthy since ...". Messages
+//! are stored and sent with an absolute time, which is shown to people as an age.
 
 /// The phrasing by which a timestamp is attached to a statement.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -34,11 +34,10 @@ impl Since {
         }
     }
 
-    /// Splits the text in front of a timestamp into the kind of "since" phrase that ends it, and
-    /// the text before that phrase.
+    /// Strips a trailing "since" phrase from `before`, the text that precedes a timestamp. Returns
+    /// the kind of phrase and the remaining text, or `None` if there is no such phrase.
     ///
-    /// For example, "unhealthy since " yields `State` and "unhealthy". Returns `None` if the text
-    /// does not end in "since".
+    /// For example, "unhealthy since " yields `State` and "unhealthy".
     pub(crate) fn read(before: &str) -> Option<(Self, &str)> {
         if let Some(what) = before.strip_suffix(Self::Parenthetical.separator()) {
             return Some((Self::Parenthetical, what));

@@ -28,8 +28,8 @@ pub struct Obstacles {
 }
 
 impl Obstacles {
-    /// Returns the main reason why fast takeover is unavailable on this host: a missing fence, or
-    /// else a setting.
+    /// Returns why fast takeover is unavailable on this host. If both apply, a lack of fencing is
+    /// reported in preference to a setting that disables it.
     fn first(&self) -> Option<String> {
         let no_fence = self.no_fence.borrow().clone();
         no_fence.or_else(|| self.setting.map(str::to_owned))

@@ -50,7 +50,8 @@ impl Directive {
         self.words.get(position).map_or("", String::as_str)
     }
 
-    /// Marks the first `words` words as converted.
+    /// Marks the first `words` words of this keepalived directive as handled by the import, so that
+    /// they are not reported as unused.
     pub(super) fn take(&self, words: usize) -> &Self {
         self.taken.set(self.taken.get().max(words));
         self

@@ -24,7 +24,7 @@ const HOOKS: [(&str, &str, &str); 3] = [
     ("on-fault", "notify_fault", "FAULT"),
 ];
 
-/// Adds checks and hooks to a group.
+/// A converter from keepalived's scripts to a group's health checks and hooks.
 pub(super) struct Scripts<'a> {
     /// All top-level blocks of the file, by keyword and name.
     pub(super) defined: &'a BTreeMap<(&'a str, &'a str), &'a Directive>,

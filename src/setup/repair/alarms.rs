@@ -60,8 +60,9 @@ pub(super) fn is_corrupt_here(
     }
 }
 
-/// Stops this machine's corrupt member and clears the alarm, so that the other members accept
-/// writes again. Fails unless all of them are running, which replacing the member requires.
+/// Stops this machine's corrupt etcd member and clears the alarm, so that the cluster accepts
+/// writes again. Fails if any other member is down, because the corrupt one could then not be
+/// replaced.
 pub(super) async fn end_corruption(etcd: &Etcd<'_>, alarms: &[Alarm]) -> anyhow::Result<()> {
     ensure!(
         etcd.query_member_lists()

@@ -115,8 +115,8 @@ fn machines<'a>(own: &'a Machine, others: impl Iterator<Item = (IpAddr, &'a str)
         .collect()
 }
 
-/// Creates a machine without groups. If `name` is empty or invalid, the IP address is used as its
-/// name.
+/// Builds a `Machine` with an empty list of groups. If `name` is empty or invalid, the IP address
+/// is used as its name.
 fn machine(address: IpAddr, name: &str) -> Machine {
     let name = if is_name(name) {
         name.to_owned()

@@ -1,7 +1,7 @@
-//! Applier: a lock in etcd that lets only one machine at a time replace its member.
+//! Applier: a lock in etcd that lets only one machine at a time replace its etcd member.
 //!
-//! A running member still votes after its data was deleted. Without the lock, two such members
-//! could each rely on the other for the quorum, and both stop.
+//! A member whose data was deleted looks healthy as long as it runs. Without the lock, two such
+//! machines could each count the other towards the quorum, and stop their members at the same time.
 
 use anyhow::{Context, ensure};
 use base64::prelude::{BASE64_STANDARD, Engine};
@@ -13,9 +13,8 @@ use crate::setup::site::JoinFile;
 const KEY: &str = "vip-elector-repair/turn";
 /// The TTL of the repair lock, which frees the lock if a repair is killed.
 ///
-/// It need not cover the whole repair, only the time until the member is stopped. From then on, a
-/// repair on another machine sees that this member is down, and does not count it towards the
-/// quorum.
+/// The lock may safely expire once the repair has stopped the local etcd member. A repair on
+/// another machine then sees that the member is down, and does not count it towards the quorum.
 const TTL_SECONDS: u32 = 120;
 
 pub(super) async fn acquire(join: &JoinFile, etcd: &Etcd<'_>) -> anyhow::Result<()> {

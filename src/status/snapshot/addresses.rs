@@ -78,10 +78,9 @@ impl Snapshot {
         [&new.unserved[..], &new.contested].concat()
     }
 
-    /// Returns whether the group needs records in the store of which VIPs it serves.
-    ///
-    /// It does if this host has a newly configured VIP. It also does if such records exist already,
-    /// since they must be kept up to date.
+    /// Returns whether the store must track which of the group's VIPs are in service. Tracking
+    /// starts when a new VIP is configured, and continues for as long as the store has such
+    /// records.
     pub(crate) fn has_changed_addresses(&self) -> bool {
         !lock(&self.others).new_addresses().all.is_empty()
             || self.entries.as_deref().is_some_and(has_records)
@@ -106,7 +105,8 @@ impl Snapshot {
         named
     }
 
-    /// Returns the other machine that uses `address`, if that keeps this leader from adding it.
+    /// If this leader is holding back `address` because another machine already uses it, returns
+    /// that machine.
     pub(in crate::status) fn withholds(&self, address: IpAddr) -> Option<Occupant> {
         lock(&self.others).conflicting_host_for(address)
     }

@@ -28,9 +28,9 @@ impl Snapshot {
         }
         for (hook, program) in &checks.hooks {
             let mut last_run = lock(&self.about.hooks.unfinished).get(hook).cloned();
-            // On a standby, forget a hook's last failure if its command or program file has changed
-            // since, as it may be fixed. On a leader the failure still applies, because the hook's
-            // work has not been done.
+            // On a standby, stop reporting a failed hook once its command or program file has
+            // changed, since the operator may have fixed it. A leader keeps reporting the failure,
+            // because editing the hook does not rerun it.
             if let Some(Failed { command, at }) = &last_run
                 && !leads
                 && (*command != program.command || program.changed_at > Some(*at))

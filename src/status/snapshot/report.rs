@@ -134,8 +134,8 @@ impl Snapshot {
         all.into_iter().map(str::to_owned).collect()
     }
 
-    /// Returns why the hosting provider has not confirmed that it routes a VIP to this leader, if
-    /// that is the case.
+    /// If this host leads and the hosting provider has not confirmed routing a VIP to it, returns
+    /// the reason.
     pub(in crate::status) fn unrouted(&self) -> Option<String> {
         self.lease()?;
         let routes = lock(&self.about.address_counters.routes);
@@ -160,8 +160,8 @@ impl Snapshot {
 }
 
 impl Snapshot {
-    /// Describes the unanswered probes of the leader's VIP. Returns `None` if no host's probes go
-    /// unanswered.
+    /// Returns details if some host probes the leader's VIP and gets no reply, and `None`
+    /// otherwise.
     pub(in crate::status) fn unanswered(&self) -> Option<UnansweredAddress> {
         let standbys = self.status.unanswered;
         super::is_unanswered(&self.status).then_some(())?;

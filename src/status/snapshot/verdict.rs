@@ -400,8 +400,8 @@ impl Snapshot {
         })
     }
 
-    /// Returns a problem for the verdict while this host holds back a newly configured VIP, until
-    /// probes show that no other machine uses it.
+    /// Reports a problem if a newly configured VIP is not up yet, because this host is still
+    /// checking that no other machine uses it.
     fn of_new_addresses(&self, now: Timestamp) -> Option<Reason> {
         let new = lock(&self.others).new_addresses().clone();
         let mut awaited = new.awaited;
