@@ -30,12 +30,12 @@ pub struct Move {
     pub to: String,
 }
 
-/// Returns the moves that balance the groups. Afterwards, no group can move to a host that leads at
-/// least two groups fewer than the group's leader. If every host can lead every group, the number
-/// of moves is minimal.
+/// Returns the moves that spread the leadership of the groups evenly over the hosts. The result is
+/// balanced if no single move would help: a group would move from a host that leads 3 groups to one
+/// that leads 1, but not to one that leads 2.
 ///
-/// The result does not depend on the order of the hosts in `able`. It is empty if the groups are
-/// already balanced.
+/// If every host can lead every group, the number of moves is minimal. The result does not depend
+/// on the order of the hosts in `able`, and is empty if the groups are already balanced.
 pub fn plan(groups: &[Placement]) -> Vec<Move> {
     let mut spread = Spread::new(groups);
     while let Some((number, to)) = spread.best_step() {
@@ -52,8 +52,8 @@ pub fn plan(groups: &[Placement]) -> Vec<Move> {
         .collect()
 }
 
-/// The working state of the planner: a tentative assignment of groups to leaders. The planner may
-/// reassign a group in several steps, which add up to at most one move.
+/// The planner's tentative assignment of groups to leaders. Only the final assignment counts:
+/// reassigning a group from A to B and then to C yields one move, from A to C.
 struct Spread<'a> {
     groups: &'a [Placement],
     /// The tentative leader of each group, in the order of `groups`.
@@ -70,8 +70,7 @@ struct Spread<'a> {
 enum Cost {
     /// One move fewer: the group is assigned back to its current leader.
     Saved,
-    /// The number of moves stays the same: the plan already moves this group, and now moves it to a
-    /// different host.
+    /// The plan gets no longer or shorter: only the destination of a planned move changes.
     Nothing,
     Move,
 }

@@ -57,8 +57,8 @@ pub enum Call {
         /// The last index seen, at least 1.
         index: u64,
     },
-    /// Blocks until the lock's index exceeds `index`, on the store's raft leader, which learns of a
-    /// change before the other servers do. The response may still be stale, so it is only a hint.
+    /// Waits until the lock's index exceeds `index`. The request goes to the store's raft leader,
+    /// which learns of changes first. The response may still be stale, so it is only a hint.
     WatchThroughLeader {
         /// The last index seen, at least 1.
         index: u64,
@@ -86,12 +86,11 @@ pub enum Call {
 /// An atomic transaction on the trigger key, or on keys below it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Change {
-    /// Writes the trigger key as an abandoned lock: the key exists, but no session holds it. A host
-    /// sends this to repair the key in two cases:
+    /// Repairs a deleted or overwritten lock key, by writing it as a lock that no session holds.
     ///
-    /// - The key is missing. Creating it gives a later acquire an index for its compare-and-set.
-    /// - The key was overwritten, which erased the number by which the lock refers to the last
-    ///   leader's list of voters. This write puts the number back.
+    /// - A deleted key is created again, because an acquire needs an index for its compare-and-set.
+    /// - An overwritten key gets back the ID of the last leader's voter list, which names the peers
+    ///   that may still be extending that leader's lease.
     MarkAbandoned {
         /// The index that the lock must still have, or `None` if the key must not exist.
         index: Option<u64>,
@@ -129,15 +128,17 @@ pub enum Change {
         session: Option<SessionId>,
     },
     /// Publishes a new list of voters: the peers that extend the leader's lease by promising not to
-    /// take the lock. The transaction activates the list by storing the list's number in the lock.
-    /// It fails if `session` does not hold the lock, or if the lock has changed since `index`.
+    /// take the lock. The list takes effect because its ID is written into the lock.
+    ///
+    /// The transaction fails unless `session` holds the lock, and the lock's index is still
+    /// `index`.
     SetVoters {
         /// The session that holds the lock.
         session: SessionId,
         /// The index that the lock must still have.
         index: u64,
-        /// The new voter list. `None` removes the list's number from the lock, so that no list is
-        /// marked as active.
+        /// The new voter list, or `None` to deactivate the current list by clearing its ID from the
+        /// lock.
         voters: Option<Voters>,
     },
     /// Marks a failed leader's lock as released, which tells the other hosts that the VIP is gone
@@ -183,8 +184,9 @@ pub enum Change {
     /// Writes this host's candidate entry, the key that advertises it as fit to lead. The given
     /// session locks the key, so the entry ends with that session.
     RegisterCandidate(SessionId),
-    /// Advertises this host as a candidate for leadership, but with a lowered priority because its
-    /// health check fails. The given session locks the entry.
+    /// Advertises this host as a low-priority candidate for leadership, because its health check
+    /// fails. The candidate key is tied to the given session, and is deleted when that session
+    /// ends.
     RegisterDemoted(SessionId),
     /// Deletes this host's candidate entry, provided that the given session holds it.
     UnregisterCandidate(SessionId),
@@ -213,9 +215,9 @@ pub enum Change {
         session: SessionId,
         /// The state of the lock that a consistent read has shown.
         seen: LockState,
-        /// Whether to rewrite the lock even if it is free, so that its index changes. An acquire of
-        /// this session that is still in flight then fails its compare-and-set. The cost is that
-        /// other hosts must wait for one lock-delay.
+        /// Whether to change the lock's index even if the lock is free. This cancels any delayed
+        /// request to acquire the lock for `session`, because its compare-and-set then fails. The
+        /// cost is that other hosts must wait for one lock-delay.
         bumps_index: bool,
         /// Whether the same transaction also deletes the key that advertises this host as a
         /// candidate for leadership.
@@ -229,7 +231,8 @@ pub enum VotersChange {
     /// The voter list is neither checked nor changed, because this host may not access the keys
     /// below the trigger key.
     Ignored,
-    /// The transaction succeeds only if no voter list exists.
+    /// The transaction requires the key that stores the voter list to be missing, and fails
+    /// otherwise.
     Missing,
     /// The transaction deletes the voter list.
     Deleted,
@@ -363,9 +366,9 @@ impl Failure {
 pub enum FailureKind {
     /// The session does not exist, or no longer does.
     SessionGone,
-    /// Consul does not know a health check or node that the request refers to. The check may be the
-    /// one by which Consul detects that this daemon is dead, or one that a restarted agent has not
-    /// registered again yet.
+    /// The request names a node or health check that Consul does not know. For example, the
+    /// daemon's own liveness check is gone, or a restarted agent has not registered a check again
+    /// yet.
     CheckMissing,
     /// No session can be created, because the check named by `check-id` is not registered, and the
     /// cause is not a restart of the Consul agent.

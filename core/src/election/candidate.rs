@@ -1,4 +1,5 @@
-//! Pure: the entries below the trigger key, in which a group's hosts advertise themselves.
+//! Pure: the keys in the store with which a group's hosts advertise themselves. They use the lock's
+//! key (the trigger key) as their prefix.
 
 use alloc::string::String;
 use alloc::sync::Arc;
@@ -16,7 +17,7 @@ use crate::election::voters::{MachineId, VotersRead};
 pub struct Candidate {
     /// The host's trigger value, which is its name in the group.
     pub value: String,
-    /// The host's session, which holds the entry.
+    /// The host's session. The store deletes this candidate's key when the session ends.
     pub session: SessionId,
     /// The host's priority. A host with a higher priority is preferred as leader.
     pub priority: i32,

@@ -64,8 +64,8 @@ pub enum Verdict {
 pub struct CheckTracker {
     /// The check's state, as evaluated after the agent's latest response.
     last: Verdict,
-    /// The start of the grace period after which the check's state becomes stale. This is when the
-    /// check last passed or, for a check in the state `NeverSeen`, when the agent last responded.
+    /// When the check was last known to be fine: when it last passed or, in the state `NeverSeen`,
+    /// when the agent last responded. The state becomes stale one grace period later.
     fresh_at: Timestamp,
     agent: Agent,
 }

@@ -61,9 +61,9 @@ pub const STRICT_LOCK_DELAY: Duration = Duration::from_millis(2500);
 /// less than a second.
 pub const DIRECT_LOCK_DELAY: Duration = Duration::from_millis(850);
 
-/// The longest lock-delay that permits the fast takeover, in which a standby takes the lock while
-/// the dead leader's session still holds it. With a longer delay, the store would detect the dead
-/// daemon and end its session first, which restarts the standby's wait.
+/// The longest lock-delay that allows the fast takeover, in which a standby does not wait for a
+/// dead leader's session to end. With a longer delay, the store would end that session first, and
+/// the standby would have to wait for the lock-delay all over again.
 pub const LONGEST_DIRECT_LOCK_DELAY: Duration = Duration::from_secs(2);
 
 /// The minimum number of heartbeat intervals that must fit into the lock-delay of the fast
@@ -80,12 +80,10 @@ pub const MISSED_HEARTBEATS: u32 = 6;
 /// pause of the process, and a killed daemon that its supervisor restarts within 0.2 s.
 const MIN_HEARTBEAT_TIMEOUT: Duration = Duration::from_millis(600);
 
-/// The minimum time without heartbeats after which a leader may be considered dead, if the
-/// lock-delay is below `STRICT_LOCK_DELAY` (2.5 s).
+/// The minimum heartbeat timeout if the lock-delay is below `STRICT_LOCK_DELAY` (2.5 s).
 ///
-/// This is lower than the usual minimum, because a short lock-delay makes a needless failover
-/// brief. Waiting longer for a leader that might only be paused would cost more downtime than it
-/// saves.
+/// A failover leaves the VIP down for about one lock-delay. If that is short, replacing a leader
+/// that was only paused costs less downtime than waiting longer for it.
 const MIN_HEARTBEAT_TIMEOUT_IF_SHORT: Duration = Duration::from_millis(400);
 
 /// The longest interval between refreshes of the daemon's liveness check, on a host where the
@@ -113,8 +111,7 @@ pub struct LeaseParams {
     broken: Option<Rule>,
 }
 
-/// When the kernel stops serving the VIP on its own, if the daemon does not refresh the VIP in
-/// time.
+/// How long the kernel keeps serving the VIP if the daemon stops refreshing it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum KernelLifetime {
     /// The kernel removes the VIP by itself after this many seconds.
@@ -126,12 +123,12 @@ pub enum KernelLifetime {
     Unlimited,
 }
 
-/// Returns the lifetime (`valid_lft`), in seconds, for a VIP that nftables will mute at the end of
-/// the lease. `left` is the time until that end.
+/// Returns the VIP's lifetime (`valid_lft`) in seconds, for a lease that ends in `left` and is
+/// enforced by nftables rules that drop the VIP's packets.
 ///
-/// The lifetime is longer than the lease, so that the VIP survives any pause of the daemon that
-/// ends within the lease. Including [`KERNEL_LATENESS`], the VIP is gone at most 2.5 s after the
-/// lease.
+/// The lifetime outlasts the lease, so that the kernel never removes the VIP while the lease is
+/// valid, even if the daemon pauses. Including [`KERNEL_LATENESS`], the VIP is gone at most 2.5 s
+/// after the lease.
 pub fn muted_lifetime(left: Duration) -> u64 {
     (left + Duration::from_millis(1200)).as_secs()
 }
@@ -151,11 +148,10 @@ impl LeaseParams {
         }
     }
 
-    /// Returns the lease parameters for a group whose VIP is moved by another program that watches
-    /// the store, such as vip-manager.
+    /// Returns the lease parameters for a group whose VIP is moved by another program, such as
+    /// vip-manager.
     ///
-    /// No VIP depends on the lease then. The lease therefore lasts until the session could have
-    /// expired without this daemon noticing.
+    /// This daemon has no VIP to remove in time, so the lease is limited only by the session's TTL.
     pub const fn companion(lock_delay: Duration, ttl: Duration) -> Self {
         Self {
             manage_vip: false,
@@ -184,8 +180,8 @@ impl LeaseParams {
     }
 
     /// Enables the fast takeover, in which a standby takes the lock without waiting for the dead
-    /// leader's session to end. It uses this lock-delay, or the ordinary one if that is shorter.
-    /// Takes effect only if the nftables fence is enabled too.
+    /// leader's session to end. The standby waits for `lock_delay`, capped at the ordinary
+    /// lock-delay. Has no effect without the nftables fence.
     pub const fn with_direct_lock_delay(self, lock_delay: Duration) -> Self {
         Self {
             direct: Some(lock_delay),
@@ -216,8 +212,8 @@ impl LeaseParams {
         self.broken != Some(rule)
     }
 
-    /// Returns whether the kernel removes or mutes the VIP by the end of the lease, even if the
-    /// daemon is dead or frozen.
+    /// Returns whether the kernel stops serving the VIP by the end of the lease, even if the daemon
+    /// is dead or frozen. Either the address expires, or nftables drops its packets.
     pub fn kernel_suffices(&self) -> bool {
         self.is_removed_in_time() || self.is_fenced()
     }
@@ -229,10 +225,9 @@ impl LeaseParams {
 
     /// Returns the value for the `LockDelay` field of this host's Consul sessions.
     ///
-    /// A leader may switch between a long lock-delay and a short one (for the fast takeover). This
-    /// returns the short one if it is available. Standbys enforce the lock-delay with their own
-    /// timers. With the long value, Consul would refuse the lock to a standby that had already
-    /// waited long enough.
+    /// If the fast takeover is available, this is its short lock-delay, so that Consul does not
+    /// refuse a standby that has waited long enough. That is safe, because standbys enforce the
+    /// lock-delay with their own timers.
     pub fn session_lock_delay(&self) -> Duration {
         self.direct().lock_delay
     }
@@ -261,9 +256,9 @@ impl LeaseParams {
         self.has_fence && self.kernel_lease
     }
 
-    /// Returns whether nftables (the fence) must silence the VIP at the end of the lease. That is
-    /// so if the host has a fence, and the lock-delay is too short for the VIP's lifetime in the
-    /// kernel to expire in time.
+    /// Returns whether this host relies on nftables rules (the fence) to drop the VIP's packets
+    /// when the lease ends. A host with a fence does so if the lease is too short for the kernel's
+    /// address expiry, which counts whole seconds and can be late.
     pub fn is_fenced(&self) -> bool {
         self.has_fence && self.kernel_lease && !self.is_removed_in_time()
     }
@@ -306,8 +301,8 @@ impl LeaseParams {
         Duration::from_millis(50) + self.span() / 100
     }
 
-    /// Returns the length of a lease after the safety margin is subtracted. Both the daemon and the
-    /// kernel must end the VIP within this time.
+    /// Returns the length of a lease after the safety margin is subtracted. Without a new lease,
+    /// this host must stop answering on the VIP within this time.
     fn usable_span(&self) -> Duration {
         self.span().saturating_sub(self.margin())
     }
@@ -332,10 +327,9 @@ impl LeaseParams {
         let third = ttl / 3;
         let spare = ttl.saturating_sub(self.direct().lock_delay) / 2;
         if self.may_be_direct() && spare >= STRICT_REFRESH_INTERVAL {
-            // With the fast takeover, a standby takes the lock one lock-delay after this leader
-            // dies. If the liveness check expired earlier, the store would end the session, and the
-            // standby would have to start waiting again. So refresh often enough that the check
-            // always has more than that lock-delay left.
+            // Keep more than one lock-delay of the check's TTL in reserve. If this leader dies, a
+            // standby can then finish its fast takeover before the check expires. An earlier expiry
+            // would end the session, and restart the standby's wait.
             third.min(spare)
         } else if self.kernel_suffices() || !self.manage_vip {
             third
@@ -357,9 +351,9 @@ impl LeaseParams {
         };
         let few = (interval * MISSED_HEARTBEATS).max(min);
         if !self.keeps(Rule::HeartbeatTimeoutOutlastsKernel) || self.is_fenced() {
-            // With the fast takeover, a standby should take the lock one lock-delay after the last
-            // heartbeat. But an idle standby wakes up only when the heartbeat timeout expires. So
-            // the timeout must not be longer than the lock-delay.
+            // Cap the timeout at the lock-delay. A fast takeover is due one lock-delay after the
+            // last heartbeat, and a standby sleeps until this timeout, so a longer one would make
+            // it late.
             return match self.may_be_direct() && self.direct() == *self {
                 true => few.min(self.lock_delay),
                 false => few,
@@ -406,12 +400,11 @@ impl LeaseParams {
         rarely.min(self.ttl / 4).max(often)
     }
 
-    /// Returns the longest response time at which the store's confirmation of the lock is still
-    /// useful.
+    /// Returns how long the store may take to confirm that this host holds the lock.
     ///
-    /// A lease starts when the request is sent, so a slow response leaves little of it. Normally,
-    /// enough must be left to give the VIP a kernel lifetime of one second. With a short
-    /// lock-delay, enough must be left to last until the next confirmation.
+    /// The lease counts from the request, so a slow response uses it up. The remainder must allow
+    /// an address lifetime of one second or, with a short lock-delay, last until the next
+    /// confirmation.
     pub fn longest_answer(&self) -> Duration {
         match self.is_removed_in_time() {
             true => self.longest_answer_for_lifetime(),
@@ -419,11 +412,12 @@ impl LeaseParams {
         }
     }
 
-    /// Like [`longest_answer`](Self::longest_answer), but assumes that the nftables fence, if the
-    /// host has one, mutes the VIP at the end of the lease.
+    /// Returns how long the store may take to confirm the lock, assuming that this host's nftables
+    /// fence, if any, works.
     ///
-    /// The store may then be slower. A VIP's lifetime in the kernel needs at least a whole second
-    /// of the lease, whereas the fence works with any remainder.
+    /// This can exceed [`longest_answer`](Self::longest_answer). The fence drops the VIP's packets
+    /// exactly when the lease ends, so the lease needs no room for an address lifetime of a whole
+    /// second.
     pub fn longest_fenced_answer(&self) -> Duration {
         match self.may_end_fenced() {
             true => self.time_beyond_confirm(),
@@ -435,12 +429,12 @@ impl LeaseParams {
         self.usable_span().saturating_sub(self.confirm_interval())
     }
 
-    /// Returns whether the nftables fence can take over from the VIP's kernel lifetime in the last
-    /// seconds of a lease.
+    /// Returns whether nftables rules (the fence) can enforce the end of a lease that normally
+    /// relies on the kernel's address expiry.
     ///
-    /// Near the end of the lease, the VIP's lifetime cannot be refreshed any more, because even the
-    /// minimum of one second could outlast the lease. The fence drops the VIP's packets exactly on
-    /// time, so with it the VIP can stay up for the whole lease.
+    /// Address lifetimes are whole seconds and can expire late, so they cannot cover the last part
+    /// of a lease. The fence drops the VIP's packets exactly on time, which lets the VIP stay up
+    /// for the whole lease.
     pub(crate) fn may_end_fenced(&self) -> bool {
         self.has_fence && self.is_removed_in_time()
     }
@@ -494,8 +488,8 @@ impl Lease {
         Self::new(params, if from_request { sent_at } else { answered_at })
     }
 
-    /// Starts a lease that counts from `confirmed_at`. The request that confirmed this host's lock
-    /// must not have been sent before that time.
+    /// Starts a lease that counts from `confirmed_at`. Pass the time at which the request that
+    /// confirmed the lock was sent, or an earlier time.
     pub const fn new(params: LeaseParams, confirmed_at: Timestamp) -> Self {
         Self {
             params,
@@ -503,12 +497,11 @@ impl Lease {
         }
     }
 
-    /// Starts a lease after all voters have promised not to take the lock, in reply to heartbeats
-    /// that were sent no earlier than `requested_at`.
+    /// Starts a lease that is granted by peers (the voters) instead of the store. Each has promised
+    /// not to take the lock, in reply to a heartbeat sent at `requested_at` or later.
     ///
-    /// `confirmation_at` is when the store last confirmed this host's lock. Hosts that are not
-    /// voters have promised nothing, and may take the lock 10 minutes (the vouching limit) after
-    /// that. The lease is capped so that it ends earlier.
+    /// Other hosts have promised nothing. They may take the lock 10 minutes after the store last
+    /// confirmed it (`confirmation_at`), so the lease always ends before that.
     pub(super) fn vouched(
         params: LeaseParams,
         requested_at: Timestamp,
@@ -576,8 +569,10 @@ impl Lease {
     }
 
     /// Returns the last instant at which the VIP's lifetime should be refreshed under this lease.
-    /// Soon after it, even the minimum lifetime of one second could outlast the lease. With a
-    /// lock-delay below 2.5 s, that is always so, and the end of the lease is returned.
+    /// Soon after it, even the minimum lifetime of one second could outlast the lease.
+    ///
+    /// With a lock-delay below 2.5 s, no lifetime fits into the lease anyway, so this returns the
+    /// end of the lease.
     pub(crate) fn last_refresh(&self) -> Timestamp {
         let reserve = KERNEL_LATENESS + Duration::from_secs(1) + TIMER_LATENESS;
         if self.params.lock_delay < STRICT_LOCK_DELAY {

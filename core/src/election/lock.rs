@@ -12,17 +12,15 @@ use crate::election::voters::ListNumber;
 pub struct LockRead {
     /// The index that the next watch continues from. Never 0.
     pub index: u64,
-    /// The store's index at which the key was created, or 0 if there is no key. On etcd, this is
-    /// always the placeholder [`REUSES_INDEXES`], because etcd reuses indexes after a restore from
-    /// a snapshot.
+    /// The store's index at which the key was created, or 0 if there is no key. On etcd, creation
+    /// indexes are not unique, so this is always [`REUSES_INDEXES`].
     pub created: u64,
     /// The state of the lock.
     pub state: LockState,
 }
 
-/// A placeholder for a key's creation index. It is reported for every key by a store that, like
-/// etcd, reuses indexes after a restore from a snapshot, so that a creation index does not identify
-/// a key.
+/// The creation index that is reported for every key on etcd. The real index cannot identify a key
+/// there, because etcd reuses indexes after a restore from a snapshot.
 pub const REUSES_INDEXES: u64 = 0;
 
 /// A consistent read of the lock that was made during startup, before the group's state machine
@@ -74,8 +72,8 @@ pub enum LockState {
         index: u64,
         /// The value of the key.
         value: String,
-        /// The number of the last leader's voter list (the peers that extend its lease), as
-        /// recorded in the lock. `None` if the lock records no list.
+        /// The ID of the last leader's voter list, which names the peers that extend its lease.
+        /// `None` if the lock refers to no list.
         list: Option<ListNumber>,
     },
     /// The trigger key exists but is not a lock. The daemon does not acquire such a key.

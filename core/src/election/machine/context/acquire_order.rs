@@ -20,11 +20,10 @@ const RANK_PAUSE: Duration = Duration::from_millis(30);
 /// locks of all groups.
 const RANK_DELAY_IF_VACANT: Duration = Duration::from_secs(1);
 
-/// The upper limit on the delay between two candidates' attempts to acquire a new group's lock, if
-/// they have equal priority and have not seen another leader yet.
+/// The longest gap between the turns of equal-priority candidates at acquiring a new group's lock.
 ///
-/// Below this limit, the delay is half a lock-delay. Sites with more groups have a longer
-/// lock-delay, and their hosts also need more time to see which locks the others have taken.
+/// The gap is half a lock-delay, up to this limit. It grows with the lock-delay because sites with
+/// many groups have a long one, and need more time to see which locks are taken.
 const MAX_RANK_DELAY: Duration = Duration::from_secs(10);
 
 /// The maximum number of better candidates that add to a candidate's wait.
@@ -98,7 +97,8 @@ impl MachineContext {
             + last
     }
 
-    /// Returns `free_at` plus this host's delay among the candidates of equal priority.
+    /// Returns when it is this host's turn to acquire the lock. Candidates of equal priority take
+    /// turns, starting at `free_at`.
     fn acquire_at_among_equals(
         &self,
         own: &SessionId,
@@ -121,8 +121,8 @@ impl MachineContext {
         let pause = (lock_delay / 2).clamp(RANK_DELAY_IF_VACANT, MAX_RANK_DELAY);
         match self.group.since_of(own) {
             Some(seen_at) => free_at.max(seen_at) + pause * ahead,
-            // A host that does not see its own candidate entry yet cannot see the entries of hosts
-            // that started at the same time, so it assumes that two more hosts are ahead.
+            // Hosts that started together with this one may not be visible yet, because even our
+            // own candidate entry is not. Allow two extra turns for them.
             None => free_at + pause * (ahead + 2),
         }
     }

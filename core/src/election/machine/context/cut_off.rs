@@ -20,10 +20,9 @@ use crate::election::status::Feature;
 use crate::election::time::Timestamp;
 
 impl MachineContext {
-    /// Probes the neighbours after this host has lost its lock, to find out whether it is cut off
-    /// from the VIP's network. A standby may have deposed this host for being cut off, and this
-    /// host should then not win the lock back. No probe is needed if a standby has recently replied
-    /// to a heartbeat.
+    /// Checks whether this host has lost its lock because it is cut off from the VIP's network, by
+    /// probing its neighbours. A host that is cut off should not win the lock back. The probe is
+    /// skipped if a standby has recently replied to a heartbeat.
     pub(crate) fn probe_after_lock_loss(&mut self, now: Timestamp) {
         let is_heard = self.standby_replied_at() >= Some(now.before(self.params.voter_timeout()));
         if self.may_step_down() && !is_heard && self.standby_host().is_some() {
@@ -40,9 +39,9 @@ impl MachineContext {
     ) {
         let if_alone = match leads {
             true => self.standby_host().is_some(),
-            // If the leader's host is the only known neighbour, an unanswered probe is ambiguous:
-            // the fault may be on either side. So such a probe never makes a standby newly cut off.
-            // A standby that was cut off before stays so, unless heartbeats are arriving again.
+            // This standby's only known neighbour may be the leader's host, whose silence does not
+            // show which of the two is cut off. In that case, keep the previous verdict on this
+            // standby, or clear it if heartbeats are arriving again.
             false => self.connectivity.is_unanswered() && !self.listener.receives_heartbeats(),
         };
         self.connectivity
@@ -60,9 +59,9 @@ impl MachineContext {
                 .is_some_and(HeartbeatMonitor::is_undoubted)
     }
 
-    /// Makes the leader probe its neighbours if it may be cut off from the network, that is, unless
-    /// a standby shows that it is reachable. `since` is when this host began to lead. No timer is
-    /// needed, because this runs with each heartbeat that the leader sends.
+    /// Makes the leader probe its neighbours when no standby seems to reach it, to find out whether
+    /// it is cut off from the network. `since` is when this host began to lead. This runs with each
+    /// heartbeat, so it needs no timer.
     pub(crate) fn check_leader_connectivity(&mut self, now: Timestamp, since: Timestamp) {
         let misses_standbys = self.misses_standbys(now, since);
         if self
@@ -123,9 +122,10 @@ impl MachineContext {
             && lease_params.keeps(Rule::CutOffLeaderStepsDown)
     }
 
-    /// Returns whether there are standbys, and none of them seems to reach this leader. A standby's
-    /// report about the VIP takes precedence over its replies to heartbeats, which may use another
-    /// network.
+    /// Returns whether there are standbys, but none seems to reach this leader.
+    ///
+    /// Standbys report whether the VIP answers their probes. Replies to heartbeats count only if
+    /// there is no such report, because heartbeats may use another network.
     fn misses_standbys(&self, now: Timestamp, since: Timestamp) -> bool {
         let recently = now.before(VOTER_TIMEOUT * self.params.pacing.voter_time_factor);
         let is_heard = || since > recently || self.standby_replied_at() > Some(recently);
@@ -155,10 +155,12 @@ impl MachineContext {
             .min()
     }
 
-    /// Returns whether this standby may be better connected than the leader, and could replace it.
-    /// That requires that the leader has withdrawn its candidacy, as it does when it finds itself
-    /// cut off. This standby must also be missing the leader's heartbeats, or failing to reach its
-    /// VIP.
+    /// Returns whether the leader seems to be cut off, and this standby could replace it. Two signs
+    /// are required:
+    ///
+    /// - The leader no longer advertises itself as a candidate, as happens when it finds itself cut
+    ///   off.
+    /// - This standby misses the leader's heartbeats, or cannot reach the VIP.
     fn may_be_better_off(&self) -> bool {
         let monitor = self.leader_as_member().and(self.listener.monitor());
         monitor.is_some_and(|monitor| {

@@ -1,8 +1,9 @@
-//! Pure: how long a standby waits, and how it writes to the lock, if the last leader had voters.
+//! Pure: how to take over from a leader whose peers may still be extending its lease.
 //!
-//! Voters are peers that extend the leader's lease by promising not to take the lock. The leader
-//! names them in a numbered *voter list* in the store, and *guards* the lock by putting that number
-//! into the lock's flags. [`voters`](crate::election::voters) has the safety argument.
+//! These peers are called *voters*, and extend the lease by promising not to take the lock. The
+//! leader publishes their names in a *voter list* in the store. It *guards* the lock by writing
+//! that list's ID into the lock's flags, which warns other hosts that the lease may outlast the
+//! lock. [`voters`](crate::election::voters) has the safety argument.
 
 use core::time::Duration;
 
@@ -15,12 +16,10 @@ use crate::election::voters::{ListNumber, Voters};
 
 impl MachineContext {
     /// Returns the minimum wait before taking a lock that its leader has lost without releasing it.
-    /// `list` is the number of that leader's voter list, which names the peers that could extend
-    /// its lease.
     ///
-    /// The voter list also states the leader's lock-delay. That value is used if the list names
-    /// this host, and this host has seen the list in effect while the leader held the lock.
-    /// Otherwise the longest known lock-delay is used.
+    /// The default is the longest known lock-delay. The leader also publishes its own lock-delay in
+    /// its voter list, whose ID is `list`. This host relies on that value only if it is on the
+    /// list, and saw the leader hold the lock with that list.
     pub(crate) fn wait_for(&self, list: Option<ListNumber>) -> Duration {
         match self
             .voters_of(list)
@@ -72,8 +71,8 @@ impl MachineContext {
         })
     }
 
-    /// Returns the leader's list of voters (the peers that extend its lease), provided that the
-    /// list last read from the store has the number `list`, and includes this host.
+    /// Returns the voter list (the peers that extend the leader's lease) whose ID is `list`.
+    /// Returns `None` if this host is not on it, or last read a different list from the store.
     pub(crate) fn voters_of(&self, list: Option<ListNumber>) -> Option<&Voters> {
         let voters = &self.group.voters()?.voters;
         (Some(voters.number) == list && self.is_listed(voters)).then_some(voters)
@@ -99,11 +98,10 @@ impl MachineContext {
         self.has_candidates() && self.params.lease_params.is_managed()
     }
 
-    /// Returns what an acquire of the lock must do with the previous leader's voter list, which is
-    /// a separate key in the store.
+    /// Returns how a transaction that acquires the lock treats the previous leader's voter list.
     ///
-    /// The list is deleted if the lock's flags contain the list's number (`guarded`), or if the
-    /// lock was `released`. Otherwise no list should exist, and the acquire fails if one does.
+    /// Normally it deletes the list. But if the lock neither refers to a list (`guarded`) nor was
+    /// `released`, no list should exist, and the transaction fails if one does.
     pub(crate) fn voters_when_taken(&self, guarded: bool, released: bool) -> VotersChange {
         match self.minds_voters() {
             false => VotersChange::Ignored,
@@ -113,19 +111,17 @@ impl MachineContext {
         }
     }
 
-    /// Returns whether a lock without a voter list number in its flags should have one, because a
-    /// voter list exists in the store. In that case, an operator or another program has overwritten
-    /// the lock, and the number must be written back.
+    /// Returns whether the store has a voter list to which the lock should refer. If the lock
+    /// refers to none, an operator or another program has overwritten it, and it must be repaired.
     pub(crate) fn has_lost_guard(&self) -> bool {
         matches!(self.voters_when_marked(), VotersChange::Kept { .. })
     }
 
-    /// Returns what the repair of a deleted or overwritten lock must do about the voter list, the
-    /// key that names the peers who may still be extending the last leader's lease.
+    /// Returns how a transaction that repairs a deleted or overwritten lock treats the voter list.
     ///
-    /// If that key exists, the repair stores the list's number in the lock's flags, so that other
-    /// hosts keep waiting for that lease. If not, the repair succeeds only while the key is still
-    /// missing.
+    /// If a list exists, the peers on it may still be extending the last leader's lease. The repair
+    /// then links the lock to the list again, so that other hosts keep waiting. Otherwise the
+    /// repair checks that there is still no list.
     pub(crate) fn voters_when_marked(&self) -> VotersChange {
         if !self.minds_voters() || !self.params.lease_params.keeps(Rule::GuardIsRestored) {
             return VotersChange::Ignored;

@@ -51,12 +51,11 @@ pub(crate) struct Standby {
     lapse: Option<Lapse>,
     not_before: Timestamp,
     backoff: Backoff,
-    /// The abandoned lock that this standby is waiting for, and the start of the wait. A lock is
-    /// abandoned if its leader has lost it without releasing it. The wait lasts for the lock-delay,
-    /// and starts when a consistent read first shows that state.
+    /// The lock's state after its leader lost it without a release, and when a consistent read
+    /// first showed that state. The wait for the lock-delay counts from then.
     ///
-    /// The whole state is stored, because the key's index does not identify it. After a restore
-    /// from a snapshot, etcd may reuse that index when another leader loses the lock.
+    /// Storing only the key's index would not be enough, because etcd reuses indexes after a
+    /// restore from a snapshot.
     abandoned: Option<(Arc<LockState>, Timestamp)>,
     /// The index of a released lock, and when it was first seen.
     released: Option<(u64, Timestamp)>,
@@ -80,15 +79,15 @@ pub(crate) struct Standby {
     /// Whether the previous process may have left the VIP up, and no read has shown yet that the
     /// VIP must be removed.
     adopted: bool,
-    /// How many consistent reads in a row have shown the lock as ours, but so slowly that too
-    /// little of the lease was left to add the VIP.
+    /// How many reads in a row have confirmed our lock too late to add the VIP. The lease counts
+    /// from the request, so a slow response uses it up.
     late: u32,
 }
 
-/// What a standby knows about the lock's state.
+/// What a standby knows about the lock.
 ///
-/// The knowledge may come from a watch, and then be stale. So before this host acts on it, it is
-/// verified by a consistent read, or by the index check of the acquire.
+/// A state that came from a watch may be stale. That is safe, because this host acts on it only
+/// after a consistent read, or with a compare-and-swap on the lock's index.
 #[derive(Debug, Default)]
 enum View {
     #[default]
@@ -102,8 +101,8 @@ enum View {
 /// The request that is still needed to get a lease on a lock that our session already holds.
 #[derive(Debug)]
 enum Claim {
-    /// Another consistent read is needed, because the last one was sent without first probing the
-    /// VIP. This host probes that no other host answers for the VIP, and then reads the lock again.
+    /// A consistent read, sent after an ARP or NDP probe has shown that no other host has the VIP.
+    /// The last read does not count, because no probe preceded it.
     Confirmation,
     /// A compare-and-swap write to the lock at this index. A read is not enough, because a
     /// standby's request to take over the lock may already be in flight. The write makes that
@@ -120,9 +119,8 @@ impl Standby {
         }
     }
 
-    /// Returns a fresh standby, which begins by reading the lock again. If `self` is already
-    /// waiting out the lock-delay of an abandoned lock, the new standby continues that wait instead
-    /// of restarting it.
+    /// Returns a standby that starts over by reading the lock. Any wait for the lock-delay that
+    /// `self` has begun carries over, and does not restart.
     pub(crate) fn waiting_on(&self, now: Timestamp) -> Self {
         Self {
             abandoned: self.abandoned.clone(),
@@ -174,11 +172,11 @@ impl Standby {
         self.adopted
     }
 
-    /// Clears `may_hold` if another session is known to hold the lock.
+    /// Clears `may_hold` if another session is known to hold the lock, so that a shutdown does not
+    /// release the lock blindly.
     ///
-    /// This keeps a shutdown from releasing the lock without reading it first, which would be
-    /// unsafe. A restore from a snapshot may have given the lock back to our session. Releasing it
-    /// would then let a host add the VIP while the other leader still has it.
+    /// A blind release is unsafe if a restore from a snapshot has given the lock back to our
+    /// session. It would let a host add the VIP while the other leader still has it.
     pub(crate) fn record_successor(&mut self, own: &SessionId) {
         self.may_hold &= self.holder().is_none_or(|holder| holder.session == *own);
     }
@@ -208,8 +206,9 @@ impl Standby {
         }
     }
 
-    /// If a leader with voters (peers that extend its lease) has lost the lock without releasing
-    /// it, returns that leader's name, and when a consistent read first showed the loss.
+    /// Returns the name of the leader that has lost the lock without releasing it, and when a
+    /// consistent read first showed that. Returns `None` unless that leader had voters (peers that
+    /// extend its lease).
     pub(crate) fn abandoned_by(&self) -> Option<(&str, Timestamp)> {
         let View::Known(LockState::Abandoned {
             list: Some(_),
@@ -234,8 +233,8 @@ impl Standby {
         self.confirmed_at >= Some(then)
     }
 
-    /// Returns the name of a leader that has lost its session, but whose lease this host is still
-    /// extending by promising not to take the lock.
+    /// Returns the leader's name if it has lost its session, but this host still lets it keep the
+    /// VIP. This host does so by promising, in replies to heartbeats, not to take the lock.
     pub(crate) fn vouches_for(&self, core: &MachineContext, now: Timestamp) -> Option<String> {
         let ((value, since), last) = (self.abandoned_by()?, core.vouching.last_at()?);
         (since < last && now < last + core.longest_wait()).then(|| value.to_owned())
@@ -297,10 +296,9 @@ impl Standby {
             .take()
             .is_some_and(|at| Some(at) == state.index())
         {
-            // The lock has gone from held to free, but its index is unchanged. On etcd, this means
-            // that another program held the lock and has exited. That leaves no trace: the lock
-            // looks exactly as it did before the program took it. The program may still have the
-            // VIP, so wait for a full lock-delay from now, even if the lock looks released.
+            // The lock became free without a change of its index. On etcd, that happens when
+            // another program held the lock and has exited. The program may still have the VIP, so
+            // wait for a full lock-delay from now, even if the lock looks released.
             core.flaps.delay_campaign(now + core.longest_wait());
             if let Some((_, since)) = &mut self.abandoned {
                 *since = now;
@@ -327,9 +325,8 @@ impl Standby {
         let state = &read.state;
         if core.sessionless.is_some() && !matches!(&self.view, View::Known(known) if known == state)
         {
-            // This host still leads although its session has ended, and the watch shows a change of
-            // the lock. A watch may be stale, so let a consistent read decide whether to stop
-            // leading.
+            // This host has lost its session, but is keeping the VIP for now. The change that the
+            // watch shows could end that. A watch may be stale, so check with a consistent read.
             self.read_again(now);
             return None;
         }
@@ -344,9 +341,8 @@ impl Standby {
             return Some(Next::Lead(Leading::new(Tenure::new(lease, None))));
         }
         if self.in_flight.is_some() {
-            // Ignore the watch's result, because the response to the request in flight is more
-            // reliable. No change is lost: `hint` has the index that the watch saw, and a read that
-            // returns an older index is repeated.
+            // Wait for the response to the request in flight, which is more reliable than a watch.
+            // If that response is older than this watch result (`hint`), the lock is read again.
             return None;
         }
         let free = matches!(state, LockState::Released { .. });
@@ -358,17 +354,15 @@ impl Standby {
             // handed it over, or the store has applied an acquire that got no response.
             LockState::Missing => self.view = View::Unknown,
             LockState::Held { .. } if ours => self.view = View::Unknown,
-            // The watch shows one of two things. An old state suggests that the store was just
-            // restored from a snapshot. A new state after a restore may allow this host to stop
-            // waiting for the previous leader. A watch can be stale, so verify the state with a
-            // consistent read first.
+            // The store seems to have been restored from a snapshot, or to have moved on since a
+            // restore. Both affect how long this host waits for the previous leader. A watch can be
+            // stale, so check with a consistent read.
             _ if core.history.is_old(read) || core.history.is_over(state) => {
                 self.view = View::Unknown
             }
             LockState::Abandoned { .. } if !self.waits_out(state) => self.view = View::Unknown,
-            // Accept the watch's result without a consistent read. If it is stale and this host
-            // tries to acquire the lock, the acquire fails its index check. Otherwise the state is
-            // only displayed.
+            // A stale watch result is harmless for these states, so no consistent read is needed.
+            // An acquire that is based on a stale index fails its compare-and-swap.
             LockState::Abandoned { .. }
             | LockState::Held { .. }
             | LockState::Released { .. }
@@ -399,8 +393,8 @@ impl Standby {
         }
     }
 
-    /// Reads the key again, because a watch suggests that the store has gone back in time. The
-    /// response to a read in flight may predate the restore, and is discarded.
+    /// Reads the lock again, because the store seems to have been restored from a snapshot.
+    /// Responses to reads in flight are discarded, because they may predate the restore.
     pub(crate) fn restored(&mut self, now: Timestamp) {
         self.invalidate(now);
         self.earlier.clear();
@@ -410,8 +404,8 @@ impl Standby {
         };
     }
 
-    /// Reads the key again if a watch returns an unchanged index, but a state that differs from the
-    /// known one.
+    /// Reads the lock again if `read` contradicts the known state. This is for watch results whose
+    /// index has not changed.
     pub(crate) fn compare(&mut self, now: Timestamp, read: &LockRead) {
         if matches!(&self.view, View::Known(known) if *known != read.state) {
             self.invalidate(now);
