@@ -125,10 +125,11 @@ pub async fn run(
         let mut newest = state.borrow_and_update().clone();
         had_state |= newest.is_some();
         if had_state && newest.is_none() {
-            // Another program now has the VIP on this host, which is signalled as `None`. That
-            // program may undo the effect of our last hook, so forget that the hook ran, and let it
-            // run again later. If the last hook was `on-leader`, run `on-standby` instead, because
-            // those two must always come in pairs.
+            // `None` means that another program now has the VIP on this host. It may undo what our
+            // last hook did, so forget that the hook ran and let it run again later.
+            //
+            // But if our last hook was `on-leader`, run `on-standby` now, because those two always
+            // come in pairs.
             reported.take_if(|last| last.role != HookKind::Leader);
             newest = reported.as_ref().map(state::after_leading);
         }

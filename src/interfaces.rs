@@ -10,8 +10,8 @@ use nix::net::if_::InterfaceFlags;
 use tokio::net::TcpSocket;
 use vip_netlink::{Link, Netlink, Tables};
 
-/// The netlink connection that caches the kernel's tables. Only the daemon sets it; commands can
-/// afford to block in `getifaddrs`.
+/// The netlink connection that caches the kernel's tables. Only the daemon sets it. One-off CLI
+/// commands call `getifaddrs` instead, since blocking does them no harm.
 static NETLINK: OnceLock<Arc<Netlink>> = OnceLock::new();
 
 /// Makes this module use the cache of `netlink` from now on, or that of a new connection if it is

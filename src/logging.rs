@@ -73,12 +73,12 @@ impl Logging {
     }
 }
 
-/// Starts the log. Lines go to standard output, as the Go tool does it, as text or as one JSON
-/// object per line; or they go to the journal.
+/// Sets up logging, either to the systemd journal or to standard output. On standard output, each
+/// line is plain text or a JSON object.
 ///
 /// # Errors
 ///
-/// When the thread that writes the lines cannot be started.
+/// Fails if the thread that writes the lines cannot be started.
 pub(crate) fn init(log: &Log) -> io::Result<Logging> {
     let auto = if journald::is_behind(io::stdout()) {
         LogFormat::Journald

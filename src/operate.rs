@@ -77,8 +77,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// The maximum number of group names that a message lists.
 pub(crate) const MAX_LISTED_GROUPS: usize = 5;
 
-/// The advice for a group that was not found, possibly because its config file is invalid and no
-/// local daemon runs it.
+/// The hint shown when a command cannot find the requested group. The cause may be that the group's
+/// config file is invalid and no local daemon runs the group.
 const TRIGGER_KEY_HINT: &str =
     "if the group's config file has errors, select the group with --trigger-key instead";
 

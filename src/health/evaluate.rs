@@ -37,8 +37,8 @@ pub(super) struct Listed {
     pub(super) id: Option<String>,
     /// This host's health according to the catalog alone.
     pub(super) health: Health,
-    /// The check's state. `None` if no check is configured, or the catalog does not list the node,
-    /// as after its agent has left.
+    /// The check's state. `None` if no check is configured, or if the node is not in Consul's
+    /// catalog, for example because its agent has left the cluster.
     pub(super) seen: Option<Seen>,
 }
 
@@ -193,8 +193,8 @@ pub(super) fn critical(id: &str, output: &str) -> Health {
     Health::Bad(with_output(about_check(id, "is critical"), output))
 }
 
-/// The prefix of every health reason that concerns a Consul check. Version 0.8 also writes and
-/// parses it.
+/// The prefix of every health message about a Consul check. Do not change it: daemons of version
+/// 0.8 write and parse the same prefix.
 const CHECK_PREFIX: &str = "check '";
 
 /// Formats a reason that is about the check with this ID.
@@ -208,7 +208,8 @@ pub(crate) fn is_of_check(health: &str) -> bool {
     health.starts_with(CHECK_PREFIX)
 }
 
-/// Returns the bad health, with advice, for a Consul check that cannot be found.
+/// Returns the unhealthy status for a Consul check that cannot be found. Its message says how to
+/// fix that.
 pub(super) fn missing(id: &str) -> Health {
     let state = format!(
         "is not visible: register it with this host's agent; if it is registered, the token needs \
@@ -222,9 +223,9 @@ pub(super) fn missing(id: &str) -> Health {
 /// Returns a warning if Consul seems to hide some of this node's checks. Before 1.11, it silently
 /// omits those that the token may not read.
 ///
-/// There are two signs of that: `serfHealth` is missing, although every node with an agent has it;
-/// or the check that is bound to the session is missing. A missing check that we poll gives no
-/// warning here, because [`checks`] reports it as bad health.
+/// We look for two checks that must exist: `serfHealth`, which every agent has, and the check that
+/// our session depends on. If a check that we only poll is missing, [`checks`] reports the host as
+/// unhealthy instead.
 pub(super) fn unseen(checks: &[Check], wanted: &Wanted) -> Option<String> {
     let sees = |id: &str| checks.iter().any(|check| check.id == id);
     if !sees(SERF_HEALTH) {
@@ -244,10 +245,11 @@ pub(super) fn unseen(checks: &[Check], wanted: &Wanted) -> Option<String> {
     }
 }
 
-/// Returns this host's health when Consul denies access to the checks.
+/// Returns this host's health when Consul does not let us read the health checks.
 ///
-/// A check that is bound to the session is still enforced by Consul, so only maintenance mode is
-/// missed. With a polled check, this host must not lead, because it cannot see the result.
+/// If the check is attached to our session, the host counts as healthy: Consul ends the session
+/// itself when the check fails. We only lose sight of maintenance mode. If we have to poll the
+/// check, nothing else enforces it, so this host must not lead.
 fn hidden(wanted: &Wanted) -> Health {
     match (wanted.mode, &wanted.check_id) {
         (CheckMode::Session, _) | (CheckMode::Watch, None) => Health::Good,

@@ -33,8 +33,8 @@ pub(crate) struct GroupCheck {
 }
 
 impl GroupCheck {
-    /// Converts this check's polled result into the health of the groups that use the check. If
-    /// `only_warns` is set, every result except `Failing` counts as good.
+    /// Decides whether a polled result of this check counts against the host's health. If
+    /// `only_warns` is set, only `Failing` does.
     pub(super) fn counted(&self, health: Option<&Health>) -> Health {
         match health {
             Some(failing @ Health::Failing { .. }) => failing.clone(),
@@ -50,7 +50,8 @@ pub struct GroupChecks {
     /// For each check, the channel that publishes the health of the groups that use it.
     pub(super) healths: watch::Sender<BTreeMap<GroupCheck, watch::Sender<Health>>>,
     warnings: watch::Sender<BTreeMap<String, String>>,
-    /// The IDs of session-bound checks that neither the agent nor the catalog lists.
+    /// The IDs of checks that a group's Consul session depends on, but that neither the agent nor
+    /// the catalog lists.
     hidden: watch::Sender<BTreeSet<String>>,
 }
 

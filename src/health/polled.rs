@@ -73,7 +73,7 @@ impl PolledCheck {
         }
     }
 
-    /// Returns this host's health as far as it depends on the check.
+    /// Returns this host's health, judged by this Consul check alone.
     pub(super) fn health(&self, now: Timestamp, mode: CheckMode, listed: &Listed) -> Health {
         let id = &self.id;
         let by_agent = match self.tracker.verdict(now) {
@@ -92,8 +92,9 @@ impl PolledCheck {
         if mode == CheckMode::Session || self.tracker.was_seen() {
             return by_agent;
         }
-        // The agent has never listed this check, and no session enforces it. Consult the catalog
-        // too, since some checks, like `serfHealth`, exist only there.
+        // The agent has never listed this check, and it is not attached to a Consul session, so
+        // Consul will not act on a failure for us. Look in the catalog too, since some checks, like
+        // `serfHealth`, exist only there.
         let by_catalog = self.own(listed).map(|listed| listed.health.clone());
         evaluate::sum([by_catalog.unwrap_or_default(), by_agent])
     }
@@ -113,9 +114,9 @@ impl PolledCheck {
             Seen::Critical { output } => output.is_empty(),
             Seen::Missing => true,
         };
-        // While the Consul agent reloads, it briefly reports checks as missing or without a result.
-        // It does not copy those temporary states to the catalog. So if the catalog agrees with the
-        // agent, the cause is not a reload.
+        // A reloading Consul agent briefly reports checks as missing or without a result, and we
+        // want to ignore that. Such temporary states never reach the catalog, so a state that the
+        // catalog also shows is real.
         let in_catalog = self.own(listed).and_then(|listed| listed.seen.as_ref());
         has_no_result && in_catalog != Some(seen) && self.tracker.verdict(now) == Verdict::Passing
     }

@@ -21,8 +21,8 @@ const STALE_RESULT_LIMIT: Duration = Duration::from_secs(60);
 /// The result of one run of a health probe.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum ProbeResult {
-    /// The probe has finished or timed out. An error is worded to follow the probe's option name,
-    /// as in `health-url answered 503`.
+    /// The probe has finished or timed out. An error holds the end of a message, such as
+    /// `answered 503`, which is shown as `health-url answered 503`.
     Answered(Result<(), Explanation>),
     /// The health is unknown, because the probe could not be started or systemd did not respond.
     /// Contains the reason.

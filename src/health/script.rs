@@ -1,8 +1,7 @@
-//! Applier: scans health check scripts, without running them, for lines that stop keepalived
-//! instead of failing.
+//! Applier: scans health check scripts, without running them, for lines that stop keepalived.
 //!
-//! Such a script exits with 0, so under vip-elector its host would keep the VIP although the
-//! service is down.
+//! Some scripts written for keepalived trigger a failover by stopping it, and then exit with 0.
+//! vip-elector would count that as healthy, and keep the VIP on a host whose service is down.
 
 use std::fs::{self, File};
 use std::io;
@@ -188,10 +187,11 @@ fn stopping_lines(text: &str) -> Vec<usize> {
                 .any(|signal| text.contains(signal));
         let stops = kills || is_managed && has(&["stop", "--now"]);
         let then_fails = !has_fallback && statements.peek().is_some_and(|next| fails(next.text));
-        // Some scripts stop keepalived to force a failover, which has no effect on vip-elector.
-        // Report such a line, unless the script next exits with an error and so fails the health
-        // check anyway. Always report a line that restarts keepalived, because it would bring
-        // keepalived back.
+        // Report a line that stops keepalived to force a failover, because that has no effect on
+        // vip-elector. It is harmless if the script then exits with an error, which fails the
+        // health check.
+        //
+        // Always report a line that restarts keepalived, because it would bring keepalived back.
         if stops && !then_fails || is_managed && has(&["restart"]) {
             lines.push(line);
         }

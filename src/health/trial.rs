@@ -51,7 +51,8 @@ pub(crate) async fn try_probe(old: &Config, new: &Config) -> Option<String> {
     }
 }
 
-/// Returns the Consul check IDs that `new` adds to a group, each with the names of those groups.
+/// Finds the groups that get a new Consul check in the configuration `new`. Returns a map from each
+/// such check's ID to the names of those groups.
 pub(crate) fn new_check_ids<'a>(
     old: &Config,
     new: &'a Config,

@@ -63,9 +63,8 @@ impl MoveObserver {
             LockState::Missing => PreviousEnd::Lost,
             LockState::Abandoned { value, .. } if value == FORCED => PreviousEnd::Forced,
             LockState::Abandoned { value, .. } => {
-                // An abandoned lock still names its last leader, but not when that host led. Date
-                // it to the Unix epoch, so that any leader change in the stored history counts as
-                // more recent.
+                // The lock tells us which host led last, but not when. Use the Unix epoch as the
+                // time, so that any leader change in the stored history counts as more recent.
                 self.see_leader(value, SystemTime::UNIX_EPOCH);
                 PreviousEnd::Lost
             }
@@ -81,8 +80,9 @@ impl MoveObserver {
         }
     }
 
-    /// Records any history events in the status change from `before` to `after`. `is_up` is true if
-    /// the VIP is up on this host, or is managed by vip-manager.
+    /// Compares the election status `before` and `after` a step, and records the changes that
+    /// belong in the leader history. `is_up` is true if the VIP is up on this host, or is managed
+    /// by vip-manager.
     pub(crate) fn see_step(
         &mut self,
         (group, host): (&str, &str),
@@ -120,8 +120,9 @@ impl MoveObserver {
             }
         }
         self.is_beginning |= leads && !led;
-        // Record the start of this host's tenure once its VIP is up. Also record it if the host
-        // steps down before then, because its successor's history entry refers to this one.
+        // Record that this host became leader once its VIP is up. If it steps down before the VIP
+        // is up, record it anyway, because the next leader's history entry will name this host as
+        // its predecessor.
         if self.is_beginning && (is_up || !leads) {
             (self.is_beginning, self.lost_at) = (false, None);
             let (after, sign) = (self.leader.replace((host.to_owned(), at)), self.sign);

@@ -80,10 +80,11 @@ pub(crate) struct Follower {
 }
 
 impl Follower {
-    /// Updates and returns this host's hook state; `None` while it is unknown.
+    /// Updates and returns the state that determines which hook runs (leader, standby or fault).
+    /// Returns `None` if it is unknown.
     ///
-    /// The state is also `None` while another program, such as keepalived, has the VIP on this
-    /// host. The service is in use then, and `on-standby` or `on-fault` might stop it.
+    /// Also returns `None` while another program, such as keepalived, has the VIP on this host.
+    /// Clients are then using the service here, and `on-standby` or `on-fault` might stop it.
     pub(crate) fn follow(&mut self, group: &Snapshot) -> Option<HookState> {
         let held = (!group.about.vips.is_empty()).then_some(group.held);
         if held.is_some() && group.has_foreign_address && !self.is(HookKind::Leader) {
@@ -116,9 +117,9 @@ impl Follower {
         held: Option<bool>,
     ) -> Option<HookState> {
         if self.may_inherit {
-            // Until just now, another program had the VIP on this host, and this daemon may be
-            // about to take it over. Forget the previous state. Otherwise a recovery from `Fault`
-            // would run `on-standby`, which might stop the service that is still in use.
+            // This daemon may be about to take the VIP over from another program on this host, so
+            // the service may still be in use. Clear the previous state, because a change from
+            // `Fault` would run `on-standby`, which might stop the service.
             self.state = None;
         }
         if let Some((role, reason, leader)) = self.role(own, status, term, held) {

@@ -27,15 +27,18 @@ use super::standard::{Standard, Writer};
 use super::{FATAL, LOST, code};
 use crate::config::Problems;
 
-/// Fields, in the order in which they are written.
+/// The names and values of a log line's fields, in output order.
 type Named = Vec<(&'static str, Value)>;
 
 /// A tracing layer that writes Go-compatible log lines to standard output.
 pub(super) struct Go {
     out: Standard,
-    /// The fields of each group's `GROUP_STARTED` log event, by group name. The Go version of
-    /// vip-elector repeats some of these fields in later lines, so we need them again. A group is
-    /// missing if it started before a reload set `log-format: go`.
+    /// The fields of each group's `GROUP_STARTED` log event, by group name. We keep them because
+    /// the log format of vip-elector's earlier Go implementation repeats some of them in later
+    /// lines.
+    ///
+    /// Only events logged with `log-format: go` are saved, so a group that started before a reload
+    /// selected that format has no entry.
     beginnings: Mutex<BTreeMap<String, Named>>,
 }
 

@@ -124,7 +124,8 @@ struct Kind {
 enum Verdict {
     Write,
     Hold,
-    /// The first warning of its kind that is suppressed in this window.
+    /// The warning is suppressed, and is the first of its kind to exceed the rate limit in this
+    /// window.
     FirstHeld,
 }
 
@@ -179,7 +180,7 @@ impl Account {
         }
     }
 
-    /// Returns a summary for each kind of warning of which some were suppressed, and starts a new
+    /// Returns one summary for each kind of warning that exceeded the rate limit, and starts a new
     /// rate-limiting window for those kinds.
     fn close(&mut self, now: Instant) -> Vec<Sum> {
         let held = self.0.values_mut().filter(|kind| kind.held > 0);

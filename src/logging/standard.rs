@@ -43,8 +43,8 @@ enum Job {
     Write {
         stream: Arc<dyn AsFd + Send + Sync>,
         text: Vec<u8>,
-        /// The number of lines lost if this write fails: this line, plus the earlier losses that it
-        /// reports.
+        /// How many log lines to count as lost if this write fails. That is more than one if the
+        /// write includes a notice about lines that were lost earlier.
         lines: u64,
     },
     /// A flush request, which is acknowledged once all earlier jobs are done.
@@ -122,8 +122,8 @@ pub(super) struct Standard {
 }
 
 impl Standard {
-    /// Creates a stream of lines that `writer` writes to `stream`. `notice` returns a line that
-    /// says how many lines were lost.
+    /// Creates a log output for the file descriptor `stream`, with `writer` doing the actual
+    /// writes. `notice` formats the message that says how many lines were lost.
     pub(super) fn new(
         writer: &Writer,
         stream: impl AsFd + Send + Sync + 'static,

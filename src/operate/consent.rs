@@ -12,7 +12,8 @@ use super::pick::listed;
 use super::wait::READY_TIMEOUT;
 use super::{Error, MAX_LISTED_GROUPS, Operator, refuse, text, warn, write};
 
-/// Whether a command may leave a group without a healthy leader, or move all groups.
+/// Whether the operator has agreed to a risky action, such as draining a group's last healthy host
+/// or switching over all groups at once.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Consent {
     /// The operator passed `--force`.
@@ -27,16 +28,16 @@ pub enum Consent {
 }
 
 impl<S: Admin> Operator<'_, S> {
-    /// Reads the state of the groups before `host` is drained. If no other host could lead one of
-    /// them, waits briefly in case a daemon has only just started.
+    /// Reads the state of the groups before `host` is drained. If a group has no other host that
+    /// could lead, waits briefly, because another host's daemon may still be starting.
     pub(super) async fn views_before_drain(&self, host: &str) -> Result<Vec<GroupView>, Error> {
         let open = |views: &[GroupView]| {
             let waits =
                 self.context.consent != Consent::Given && refuse::may_get_ready(views, host);
-            // Count the groups that are worth waiting for, because the drain might be refused in
-            // their current state. That is so if the drain would leave no leader. It is also so if
-            // only unhealthy standbys would remain, except when run from a script
-            // (`Consent::Assumed`), which only gets a warning.
+            // Count the groups whose current state could make us refuse the drain, since a short
+            // wait may resolve that. A drain is refused if it would leave no leader, or only
+            // unhealthy standbys. In the second case, a script (`Consent::Assumed`) just gets a
+            // warning.
             let may_refuse = self.context.consent != Consent::Assumed;
             let is_open = |view: &&GroupView| {
                 refuse::leaves_no_leader(view, host)
@@ -96,9 +97,9 @@ impl<S: Admin> Operator<'_, S> {
         let mut consent = self.context.consent;
         for host in self.hosts(named) {
             let mut views = self.views_before_drain(host).await?;
-            // Skip groups whose trigger key belongs to another program, and hosts that no group
-            // knows. Neither puts a VIP at risk, and the real drain reports both after this dry
-            // run.
+            // This dry run only looks for VIPs that the drain would put at risk. So ignore two
+            // errors that the real drain reports later: a group's store key belongs to another
+            // program, or the host is in no group.
             views.retain(|view| refuse::foreign_key(view).is_ok());
             if refuse::drain(&views, host).is_err() {
                 continue;
@@ -140,8 +141,8 @@ impl<S: Admin> Operator<'_, S> {
         Ok(())
     }
 
-    /// Prompts for confirmation before a switchover without a target host or group name moves
-    /// several groups.
+    /// Asks the operator to confirm a switchover of several groups. Used when the command names
+    /// neither a target host nor a group.
     pub(super) fn confirm_move_all(&self) -> Result<(), Error> {
         if self.groups.len() < 2 || self.context.consent != Consent::Prompt {
             return Ok(());

@@ -209,9 +209,9 @@ impl<S: Admin> Operator<'_, S> {
                 false => unable.push(succession),
             }
         }
-        // Wait for the host to withdraw from the groups in which it is leader or candidate, which
-        // shows that its daemon honours the host-wide drain key. If there are no such groups,
-        // nothing can be observed, so go straight to writing per-group keys.
+        // A single store key can drain a host in all groups, but older daemons ignore it. To see
+        // whether this daemon obeys it, wait for the host to withdraw as leader or candidate. If it
+        // is neither in any group, we cannot tell, so write one key per group right away.
         if has_host_key && !left.is_empty() {
             left = self
                 .settle(HOST_DRAIN_TIMEOUT, left, |one, now| {
@@ -219,10 +219,9 @@ impl<S: Admin> Operator<'_, S> {
                 })
                 .await?;
             if left.is_empty() {
-                // The host has withdrawn from every group in which it could lead, so its daemon
-                // honours the host-wide drain key. The remaining groups (`unable`) are still
-                // unverified, so return them: the host may have become a candidate there just
-                // before the drain.
+                // The host's daemon has obeyed the drain in every group where it was leader or
+                // candidate. Return the other groups (`unable`) for a later check, because the host
+                // may have become a candidate there just before the drain.
                 return Ok(unable);
             }
         }
@@ -280,8 +279,9 @@ impl<S: Admin> Operator<'_, S> {
     }
 }
 
-/// Updates `succession` with the state `now`. Returns whether `host` is still the leader or a
-/// candidate, and has not refused the handover.
+/// Returns whether a drain is still in progress in one group: `host` is still the leader or a
+/// candidate, and has not refused the handover. First updates `succession`, which tracks the
+/// group's leader change, from the latest state `now`.
 fn is_drain_pending(host: &str, succession: &mut Succession, now: &GroupState) -> bool {
     succession.update(now);
     is_leader_or_candidate(host, now) && !has_refused(host, succession)

@@ -136,23 +136,27 @@ impl<S: Admin> Operator<'_, S> {
             }
         }
         // `occupied` marks a group that has never had a leader, and whose VIP is in use by another
-        // machine. The likely cause is a mistyped trigger key. Force such groups only if the
-        // operator selected no other kind of group. In a mixed selection, they were probably
-        // included by accident.
+        // machine. This usually means that the group's trigger key (its key in the store) is
+        // mistyped.
+        //
+        // If the operator also selected other groups, the occupied ones were probably included by
+        // accident, so refuse to force them.
         let occupied = waits.iter().filter(|(_, wait)| wait.occupied.is_some());
         if occupied.count() < groups.len() {
             let first = waits.extract_if(.., |(_, wait)| wait.occupied.is_some());
             failed.extend(first.map(|(key, _)| refused(key, &Refusal::NotNamed)));
         }
-        // Groups that have a leader are reported as errors only if all selected groups have one.
+        // A group that already has a leader needs no failover. Treat that as an error only if it
+        // applies to every selected group, so that the command has nothing to do.
         if held.len() == groups.len() {
             failed = held;
         }
         Ok((waits, failed))
     }
 
-    /// Probes each group's old leader and VIPs, and ends the group's wait if nothing answers.
-    /// Returns the groups that were forced, and appends the others to `failed`.
+    /// Makes each group's standbys skip their takeover delay, unless the old leader or a VIP still
+    /// answers a probe. Returns the groups whose delay was skipped, and appends the others to
+    /// `failed`.
     async fn force<'a>(
         &self,
         waits: &[(&'a str, Wait)],

@@ -23,8 +23,8 @@ pub(super) struct LogEvent {
     pub(super) level: Level,
     pub(super) message: String,
     pub(super) fields: Named,
-    /// The fields of the earlier `GROUP_STARTED` event for the same election group. To imitate the
-    /// log lines of the Go version of vip-elector, we need some values that only that event has.
+    /// The fields that were logged when this group started (`GROUP_STARTED`). The Go log format
+    /// repeats some of them in later lines.
     pub(super) beginning: Named,
 }
 
@@ -150,7 +150,8 @@ pub(super) fn fatal(error: &str) -> Line {
     Line::new(Level::ERROR, "Fatal error", [("error", error.into())])
 }
 
-/// Returns the line that the Go tool writes for a configuration that it cannot use.
+/// Returns the log line for an invalid configuration, in the format of vip-elector's earlier Go
+/// implementation.
 pub(super) fn refused(problem: &Problem) -> Line {
     let error = Chain(problem);
     fatal(&match &problem.origin {
@@ -171,9 +172,11 @@ pub(super) fn refused(problem: &Problem) -> Line {
 }
 
 impl LogEvent {
-    /// Returns a field's value for use under its Go name, and removes the field so that it is not
-    /// written twice. If the event lacks the field, the value logged at the group's start is used,
-    /// or else an empty string, as in Go.
+    /// Removes a field from the log event and returns its value, so that the caller can write it
+    /// under the name that the Go implementation used.
+    ///
+    /// If the event has no such field, falls back on the group's `GROUP_STARTED` event, and then on
+    /// an empty string.
     fn take(&mut self, name: &str) -> Value {
         let mut known = self.fields.iter().chain(&self.beginning);
         let value = known.find(|(known, _)| *known == name);

@@ -63,8 +63,8 @@ pub(super) fn remains_drained(host: &str, only: Option<&GroupView>) -> String {
     )
 }
 
-/// Returns the message that names a single group's new leader. If there is none, the current view
-/// `now` supplies the reason.
+/// Returns the message that names a single group's new leader. If no host has taken over, the
+/// message explains why, based on the group's latest state `now`.
 pub(super) fn successor(one: &Succession, now: Option<&GroupView>) -> String {
     let message = match &one.successor {
         Successor::Leads(new) => one.leads_now(new),

@@ -64,8 +64,8 @@ impl<S: Admin> Operator<'_, S> {
         Ok(Vec::from_iter(hosts))
     }
 
-    /// Returns the hosts whose store servers would keep the quorum while `host` is off. The inner
-    /// error is a warning that the quorum would be at risk.
+    /// Checks whether the store keeps its quorum while `host` is off. The inner result holds the
+    /// hosts that would form the quorum, or a warning if the quorum is at risk.
     async fn quorum_without<'a>(
         &self,
         host: &str,

@@ -45,13 +45,15 @@ pub(super) struct VirtualIp {
     pub(super) interface: Option<String>,
 }
 
-/// The claim that an operator confirms by running `failover --force`.
+/// A fact that vip-elector cannot verify, such as that the old leader is powered off. The operator
+/// confirms it by running `failover --force`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum OperatorClaim {
     /// The machine that answers probes for the VIP does not really use it. Contains the local
     /// daemon's description of that machine.
     Unused(String),
-    /// The previous owner has given up the listed VIPs permanently, and is not just rebooting.
+    /// The machine that last had these VIPs has given them up for good, and is not just rebooting.
+    /// The string lists the VIPs for display.
     Released(String),
     /// The previous leader is powered off.
     LeaderIsOff {
@@ -105,9 +107,8 @@ pub(super) enum Refusal {
     NewVip(String),
 }
 
-/// Returns the delay that currently keeps the group's hosts from taking over, or `None` if there is
-/// none that `failover` could skip. Hosts delay a takeover while another machine may still have the
-/// VIP.
+/// Returns the takeover delay that `failover` can skip for this group, if there is one. Hosts delay
+/// a takeover while another machine may still have the VIP.
 ///
 /// `configured` lists the VIPs in the group's config file. `is_own` tests whether an IP address
 /// belongs to this host.
@@ -122,10 +123,11 @@ pub(super) fn wait(
         LockState::Held { value, .. } => return Err(Refusal::Held(one_line(value))),
         LockState::NotALock { .. } => return Err(Refusal::NotALock),
         LockState::Released { .. } => false,
-        // The lock is free. But if the old leader had voters (peers that extend its lease), it may
-        // still have the VIP, so the standbys wait. The voters are listed in a separate key, and
-        // the lock normally points to that key. Check for both, because the daemons restore a
-        // missing pointer as long as the key exists.
+        // The lock is free, but the standbys still wait if the old leader had voters (peers that
+        // extend its lease), because it may still have the VIP.
+        //
+        // The voters are listed in their own key, which the lock normally refers to. That key
+        // counts even without the reference, because the daemons would restore the reference.
         LockState::Abandoned { .. } | LockState::Missing => {
             lock.list().is_some() || voters.is_some()
         }
@@ -134,10 +136,10 @@ pub(super) fn wait(
         .and_then(|daemon| daemon.occupied.as_ref())
         .filter(|_| !is_guarded)
     {
-        // The group's first election is blocked because another machine answers for the VIP. Leave
-        // `vips` and `daemons` empty, so that the command does not probe them before forcing the
-        // election. The same machine would answer again and block the command, possibly forever in
-        // the case of proxy ARP.
+        // The group's first election is blocked because another machine answers for the VIP, and
+        // the operator wants to override that. Leave `vips` and `daemons` empty, so that they are
+        // not probed. The command refuses to proceed if a probe is answered, and with proxy ARP it
+        // always would be.
         return Ok(Some(Wait {
             index: lock.index(),
             occupied: Some(sentence(occupied)),
@@ -165,9 +167,9 @@ pub(super) fn wait(
         return Err(Refusal::VipUnknown);
     }
     let mut processes = processes(voters.map_or(&[], |voters| &voters.hosts), leader);
-    // The command refuses to proceed if the old leader's daemon still answers, so do not probe our
-    // own daemon while it is itself waiting to take over. It can be on the list after a store
-    // restore: the backup names this host as leader, although another host has led since.
+    // Do not probe the local daemon as a possible old leader while it is itself waiting to take
+    // over. It would answer, and the command would refuse to proceed. This can happen after the
+    // store is restored from a backup that names this host as leader.
     processes
         .retain(|(host, at)| !waiting.is_some_and(|own| own.value == *host && is_own(at.ip())));
     Ok(Some(Wait {
@@ -179,7 +181,8 @@ pub(super) fn wait(
     }))
 }
 
-/// Returns the local daemon's wait for VIPs that were newly added to the group, if it has one.
+/// The daemon holds back a newly configured VIP until it knows that no other machine uses it.
+/// Returns that delay, if the local daemon reports one.
 pub(super) fn new_vip_wait(read: &GroupRead, daemon: &GroupReport) -> Option<Wait> {
     let mut reasons = daemon.host_report.iter().flat_map(|report| &report.reasons);
     reasons.find(|reason| reason.is(Kind::NewAddress))?;
@@ -196,8 +199,8 @@ pub(super) fn new_vip_wait(read: &GroupRead, daemon: &GroupReport) -> Option<Wai
 }
 
 impl Wait {
-    /// Returns what the operator must confirm before this wait is skipped, for example that the old
-    /// leader is powered off.
+    /// Returns the statement that the operator must confirm to force a takeover, for example that
+    /// the old leader is powered off.
     pub(super) fn claim(&self) -> OperatorClaim {
         match &self.occupied {
             Some(occupied) => OperatorClaim::Unused(occupied.clone()),
@@ -241,8 +244,8 @@ impl fmt::Display for OperatorClaim {
     }
 }
 
-/// Returns the name and UDP address of `leader`, or those of all `hosts` if the leader is not among
-/// them.
+/// Returns the names and UDP addresses of the daemons that may be the old leader. That is just
+/// `leader` if it is found in `hosts`, and otherwise every host.
 fn processes(hosts: &[Host], leader: Option<&str>) -> Vec<(String, SocketAddr)> {
     let named = hosts
         .iter()

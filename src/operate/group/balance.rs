@@ -5,7 +5,7 @@ use vip_core::election::balance::{Move, Placement, plan};
 use super::view::GroupView;
 use crate::operate::text;
 
-/// `status` recommends a rebalance if at least one in this many groups would move.
+/// `status` recommends a rebalance if it would move at least `1 / REBALANCE_RATIO` of the groups.
 const REBALANCE_RATIO: usize = 5;
 
 /// Returns the moves that spread the groups evenly over the hosts that are ready.
@@ -14,8 +14,8 @@ pub(crate) fn moves(groups: &[GroupView]) -> Vec<Move> {
     plan(&placements)
 }
 
-/// Returns a sentence that recommends `rebalance`, if many groups would move. After a rolling restart, the host
-/// that was restarted last leads none.
+/// Returns advice to run `rebalance` if the leaders are spread unevenly across the hosts. This is
+/// typical after a rolling restart, when the last host to restart leads no groups.
 pub(crate) fn advice(groups: &[GroupView]) -> Option<String> {
     let moves = moves(groups).len();
     (moves * REBALANCE_RATIO >= groups.len()).then(|| {
