@@ -83,8 +83,8 @@ impl Clusters {
             last.queried_at = Some(Instant::now());
             let (clusters, query) = (Arc::clone(self), query(number));
             tokio::spawn(async move {
-                // An endpoint that times out keeps the cluster it last reported. Ordinary requests
-                // to that endpoint report the failure.
+                // On a timeout, assume that the endpoint still belongs to the same cluster.
+                // Ordinary requests to it will report that it is unreachable.
                 let _ = timeout(QUERY_INTERVAL, query).await;
                 lock(&clusters.queries)[number].has_ever_ended = true;
                 clusters.query_ended.notify_waiters();

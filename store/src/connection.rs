@@ -94,7 +94,8 @@ pub trait GuardedStore: Store {
     fn until_foreign(&self) -> BoxFuture<'static, String>;
 }
 
-/// The settings that determine a group's keys, sessions and entries.
+/// The settings that determine which keys and sessions a group creates in the store, and what it
+/// writes to those keys.
 #[derive(Clone, Debug)]
 pub struct BindingSettings {
     /// The trigger key, without a leading slash.
@@ -201,7 +202,7 @@ pub struct LockToConfirm {
 /// The hosts that an operator has drained for all of their groups.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HostDrains {
-    /// The trigger values of the drained hosts.
+    /// The names (`trigger-value`) of the drained hosts.
     pub hosts: BTreeSet<String>,
     /// The index to pass to the next watch.
     pub index: u64,

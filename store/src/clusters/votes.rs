@@ -15,7 +15,7 @@ use std::fmt;
 pub(crate) enum Cluster {
     /// An etcd cluster ID.
     Id(u64),
-    /// The addresses of Consul's servers, since Consul has no cluster ID.
+    /// A Consul cluster. It has no ID, so the addresses of its servers identify it.
     Servers(BTreeSet<String>),
 }
 
@@ -80,8 +80,8 @@ impl Votes {
         Self(labels.map(endpoint).collect())
     }
 
-    /// Carries over the votes from before a configuration reload, so that a cluster reported by a
-    /// majority of the old endpoints stays the chosen one.
+    /// Keeps the choice of store cluster across a configuration reload. If a majority of the old
+    /// endpoints belonged to one cluster, that cluster stays in use.
     pub(super) fn inherit(&mut self, last: &Self) {
         let labels =
             |votes: &Self| Vec::from_iter(votes.0.iter().map(|endpoint| endpoint.label.clone()));
@@ -121,7 +121,8 @@ impl Votes {
         }
     }
 
-    /// Clears an endpoint's vote, so that it votes for the next cluster that it reports.
+    /// Stops counting an endpoint towards any cluster's majority, until it next reports which
+    /// cluster it belongs to.
     pub(super) fn withdraw(&mut self, number: usize) {
         self.0[number].vote = None;
     }

@@ -17,7 +17,7 @@ tokio::task_local! {
     static SHARE: Duration;
 }
 
-/// Runs a request. If it has to open a connection, this may take no longer than `share`.
+/// Runs `request`, with `share` as the connect timeout for any connection that it has to open.
 pub(super) async fn with_share<F: Future>(share: Duration, request: F) -> F::Output {
     SHARE.scope(share, request).await
 }

@@ -19,8 +19,8 @@ pub fn refused_check(text: &str) -> Option<Cause> {
         .or_else(|| id("Missing check '", "' registration").map(Cause::MissingCheck))
 }
 
-/// Returns a short summary of a session refusal, such as `check 'db' is critical`. The wording
-/// matches what a host reports when it polls the check directly.
+/// Summarises why Consul refused to create a session, for example `check 'db' is critical`. The
+/// wording matches what a host reports when it polls the check directly.
 pub(super) fn summary(refusal: &Cause, hint: Option<&str>) -> Option<Cause> {
     let (id, state) = if let Cause::CriticalCheck(id) = refusal {
         (id, "critical")

@@ -5,8 +5,8 @@ use std::time::Duration;
 use tokio::sync::{Notify, watch};
 use tokio::time::timeout;
 
-/// The minimum interval between token file reloads that denied requests trigger. A request waits at
-/// most twice this time for a reload.
+/// When Consul denies a request, the token file is read again, but at most once in this interval. A
+/// request waits at most twice this long for that reload.
 pub(super) const RELOAD_PAUSE: Duration = Duration::from_millis(100);
 
 /// The channels through which a denied request triggers a token file reload, and waits for it.

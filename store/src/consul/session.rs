@@ -107,8 +107,8 @@ impl Client {
             .await
     }
 
-    /// Destroys another host's session, which needs more rights. It is not a failure if there is
-    /// none.
+    /// Destroys another host's session. This needs more ACL permissions than destroying our own.
+    /// Succeeds if the session no longer exists.
     ///
     /// # Errors
     /// See [`Failure`].

@@ -1,4 +1,4 @@
-//! Pure: where Consul Enterprise keeps our data.
+//! Pure: the Consul Enterprise namespace and partition to which requests are sent.
 
 /// The namespace and the partition in which Consul Enterprise keeps our data; where one is `None`,
 /// Consul uses its default.

@@ -40,8 +40,8 @@ pub(super) struct BorrowedToken {
     pub(super) token: HeaderValue,
     /// The trigger keys of all groups.
     pub(super) keys: Arc<[String]>,
-    /// Whether we have tested this token's permissions in Consul, and so have decided whether
-    /// requests should send it or go without a token.
+    /// Whether this token's permissions have been tested. The test decides whether requests carry
+    /// this token or none.
     is_tried: bool,
 }
 
@@ -113,13 +113,14 @@ impl Transport {
         })
     }
 
-    /// Returns the token from vip-manager's config file, whether or not it is sent; `None` if the
-    /// token has another source.
+    /// Returns the token taken from vip-manager's config file, even if we have decided not to use
+    /// it. Returns `None` if the token came from elsewhere.
     pub(super) const fn borrowed(&self) -> Option<&BorrowedToken> {
         self.borrowed.as_ref()
     }
 
-    /// Returns whether it has yet to be decided if vip-manager's token should be sent.
+    /// Returns true if the token was taken from vip-manager's config file, and its permissions have
+    /// not been tested yet.
     pub(super) fn awaits_choice(&self) -> bool {
         self.borrowed().is_some_and(|borrowed| !borrowed.is_tried)
     }

@@ -268,7 +268,8 @@ fn refused(
         }
     }
     if named.is_empty() {
-        // If Consul names none of the parts, all of them have failed.
+        // Consul's errors do not show which part of the batched transaction caused the rollback, so
+        // report a failure for every part.
         let reasons: Vec<String> = errors.iter().map(|error| error.what.clone()).collect();
         let fail = |(number, part): &(usize, &Part<'_>)| {
             let request = part.request(None, part.activity.to_owned());
@@ -279,8 +280,8 @@ fn refused(
     named
 }
 
-/// Returns the body of a request. Each operation names the namespace and the partition of its key,
-/// because here Consul reads only the datacenter from the query.
+/// Returns the JSON body of a transaction request. The namespace and partition go into each
+/// operation, because Consul's transaction API ignores them in the URL.
 fn body(operations: &[Op<'_>], tenancy: &Tenancy) -> Vec<u8> {
     let wire = operations.iter().map(|operation| WireOp {
         kv: WireKv::new(*operation, tenancy),

@@ -207,8 +207,8 @@ impl Admin for Client {
 }
 
 impl Client {
-    /// Executes the transactions in batches. Returns the index of each one's write, or `Changed` if
-    /// its conditions do not hold.
+    /// Executes the transactions in batches. For each transaction, returns the index at which it
+    /// was written, or `Changed` if its conditions did not hold.
     async fn run_edits(
         &self,
         activity: &str,

@@ -51,8 +51,9 @@ impl Error {
         Self { kind, why }
     }
 
-    /// Reads the status of a gRPC call (<https://grpc.io/docs/guides/status-codes/>). The codes of the same error differ
-    /// between versions of etcd, so the text decides where it can.
+    /// Classifies a gRPC error (<https://grpc.io/docs/guides/status-codes/>). A known error message
+    /// takes precedence over the status code, because etcd versions use different codes for the
+    /// same error.
     pub(super) fn of_status(code: &[u8], error_text: &[u8]) -> Self {
         let error_text = shorten(error_text);
         let has = |phrase: &str| error_text.contains(phrase);

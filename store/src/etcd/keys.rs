@@ -16,7 +16,7 @@ use crate::explanation::unavailable;
 
 const INCOMPLETE: &str = "etcd's response is incomplete";
 
-/// The consistency mechanism of an etcd read.
+/// How an etcd read ensures that its result is up to date.
 #[derive(Clone, Copy)]
 pub(super) enum Read {
     /// An ordinary linearizable read, for which the raft leader first confirms its leadership with
@@ -122,10 +122,12 @@ impl Client {
         results
     }
 
-    /// Carries out a transaction. Returns the revision of its changes, or `None` if its conditions do not hold.
+    /// Carries out a transaction. Returns the revision of its changes, or `None` if its conditions
+    /// do not hold.
     ///
     /// # Errors
-    /// See [`Failure`]; `SessionGone` if a key was to get a lease that does not exist.
+    /// See [`Failure`]. The kind is `SessionGone` if the transaction attaches a key to an etcd
+    /// lease that does not exist.
     pub async fn transact(&self, txn: &Txn, timeout: Duration) -> Result<Option<u64>, Failure> {
         self.transact_alone(("change keys", txn), timeout).await
     }

@@ -89,9 +89,8 @@ impl RaftLeader {
                 address => address?,
             },
             [] if pages.len() == endpoints.len() => Some(ELSEWHERE),
-            // None of the endpoints that responded is the raft leader, but some did not respond.
-            // Report that the leader is elsewhere, without caching that: it may be one of the
-            // unresponsive endpoints.
+            // The raft leader is not among the endpoints that responded, so return `ELSEWHERE` for
+            // now. Do not cache that, since the leader may be an endpoint that did not respond.
             [] => return Ok(Some(ELSEWHERE)),
             // Several members claim to be the leader; one has not yet learned that it was replaced.
             _ => return Ok(None),

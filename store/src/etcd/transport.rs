@@ -29,7 +29,8 @@ use crate::pool::Connections;
 use crate::renewal::{Renewable, Renewal};
 use crate::tls::{Certificates, Server};
 
-/// How long a login may take, and how long a read goes on after its caller has stopped waiting.
+/// The timeout for requests that keep running in the background: logins, and reads whose caller has
+/// stopped waiting.
 const BACKGROUND_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// How many etcd members a call may be sent to.

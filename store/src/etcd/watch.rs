@@ -15,7 +15,8 @@ use super::seen::{Found, Keys};
 use crate::deadline::Deadline;
 use crate::explanation::unavailable;
 
-/// The part of a watch's timeout that is reserved for the read after its last event.
+/// A watch stops waiting for changes this long before its timeout, to leave time for a final read
+/// of the keys.
 const SLACK: Duration = Duration::from_secs(1);
 
 impl Client {

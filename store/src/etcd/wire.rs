@@ -153,7 +153,7 @@ impl Range {
         Self { key, end }
     }
 
-    /// Returns the keys that begin with a prefix, which ends with a slash.
+    /// Returns the range of all keys that start with `prefix`. `prefix` must end with a slash.
     pub(super) fn below(prefix: &str) -> Self {
         let key_prefix = prefix.strip_suffix('/').unwrap_or(prefix);
         // `0` is the next character after `/`.

@@ -50,8 +50,8 @@ pub(super) struct Liveness {
     check: String,
     ttl: Duration,
     agent: Mutex<Option<Client>>,
-    /// Whether this host is the leader, and when it took on that role; `None` before the first
-    /// registration attempt.
+    /// This host's role (true for leader), and since when it has had it. `None` until the daemon
+    /// first tries to register its Consul service.
     since: Mutex<Option<(bool, String)>>,
     reason_sources: Mutex<Vec<ReasonSource>>,
     registered: Mutex<Option<Registered>>,
@@ -76,7 +76,8 @@ struct Registered {
 }
 
 impl Liveness {
-    /// Prepares the service of a group; `None` if the group has no liveness check.
+    /// Prepares the Consul service that carries a group's liveness check, without registering it.
+    /// Returns `None` if the group has no liveness check.
     pub(super) fn of(settings: &BindingSettings) -> Option<Self> {
         let service = service_id(&settings.key, &settings.value, 1);
         Some(Self {
@@ -93,7 +94,8 @@ impl Liveness {
         })
     }
 
-    /// Renames the service, before it is registered.
+    /// Changes the IDs of the daemon's Consul service and its check to those for `number`. Nothing
+    /// is sent to Consul, so call this before the service is registered.
     pub(super) fn rename(&mut self, settings: &BindingSettings, number: usize) {
         self.service = service_id(&settings.key, &settings.value, number);
         self.check = format!("service:{}", self.service);
@@ -264,8 +266,8 @@ impl Liveness {
         agent.pass_check(&self.check, deadline.left()).await
     }
 
-    /// Registers the service again if its content or the token has changed. This is best effort:
-    /// after a failure, a later call may retry. Returns before the deadline.
+    /// Registers the daemon's Consul service again if its content or the ACL token has changed.
+    /// Gives up by `deadline`. Failures are ignored; a later call may retry.
     pub(super) async fn update_service(&self, deadline: Deadline) {
         let Some(agent) = self.agent() else { return };
         let present = self.reason();

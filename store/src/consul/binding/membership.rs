@@ -207,7 +207,8 @@ impl ConsulGroup {
         id.is_some_and(|id| refusal.has(&Cause::CriticalCheck(id.clone())))
     }
 
-    /// Forgets the node, so that the next session belongs to the node of whichever agent answers.
+    /// Clears the cached name of the Consul node on which sessions are created. The next session is
+    /// then created on the node of whichever agent handles the request.
     pub(super) fn forget_session_node(&self) {
         self.set_session_node(None);
         if let Some(liveness) = &self.liveness {

@@ -15,7 +15,8 @@ use crate::consul::lock;
 use crate::explanation::unavailable;
 use crate::owner::{Owner, OwnerChecks};
 
-/// How long to collect further checks after the first one, before the batch is sent.
+/// How long to wait for other groups that also want to check whether their key belongs to Patroni,
+/// so that the checks can be sent as one batch.
 const GATHER: Duration = Duration::from_millis(1);
 
 /// A trigger key to check, and the channel for the result.

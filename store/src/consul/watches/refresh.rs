@@ -43,8 +43,8 @@ pub(super) struct Refresh {
 
 #[derive(Default)]
 struct Queue {
-    /// The last number given to a request for a fresh listing; requests are numbered in order. A
-    /// listing satisfies all requests that were numbered before it started.
+    /// The sequence number of the latest request to read the key prefix afresh. One read answers
+    /// all requests that were made before it started.
     last_position: u64,
     /// The queue position of each waiting group, and when it was assigned, by trigger key.
     places: BTreeMap<String, (u64, Instant)>,
@@ -64,8 +64,9 @@ struct Progress {
 }
 
 impl PrefixWatch {
-    /// Waits for a listing from the raft leader that started after this group joined the queue.
-    /// Groups that wait at the same time share one listing.
+    /// Refreshes the cache for the group `key`: waits for a read of the whole key prefix from the
+    /// raft leader. Only a read that started after the group asked counts. Groups that wait at the
+    /// same time share one read.
     pub(super) async fn refresh_from_leader(
         self: &Arc<Self>,
         client: &Client,
@@ -76,8 +77,8 @@ impl PrefixWatch {
         Ok(())
     }
 
-    /// Waits until every group that has asked for fresh data so far has got it, through a read of
-    /// the whole prefix from the raft leader.
+    /// Waits until all pending requests to refresh the cache have been served, by a read of the
+    /// whole key prefix from the raft leader.
     pub(super) async fn first_listing(self: &Arc<Self>, client: &Client) -> Result<(), Failure> {
         let last = lock(&self.refresh.queue).last_position;
         self.list_up_to(client, last).await
@@ -101,7 +102,8 @@ impl PrefixWatch {
         failure.map_or(Ok(()), Err)
     }
 
-    /// Fetches listings until no group is waiting, or until a listing fails.
+    /// Reads the whole key prefix from the raft leader, and repeats that while any group is waiting
+    /// for fresh data. Stops if a read fails.
     async fn list_for_all(self: Arc<Self>, client: Client) {
         while let Some(all) = self.refresh.next() {
             let begun = Instant::now();
@@ -166,15 +168,16 @@ impl Refresh {
         !std::mem::replace(&mut lock(&self.queue).is_listing, true)
     }
 
-    /// Returns the highest queue position that the next listing will satisfy; `None` if no group is
-    /// waiting.
+    /// Returns the sequence number of the latest request for fresh data; a read that starts now
+    /// answers all requests up to it. Returns `None` if all have been answered.
     fn next(&self) -> Option<u64> {
         let mut queue = lock(&self.queue);
         queue.is_listing = queue.last_position > self.progress.borrow().served;
         queue.is_listing.then_some(queue.last_position)
     }
 
-    /// Removes a group from the queue, after it has got its listing or has been stopped.
+    /// Forgets a group's request for fresh data, once it has been answered or the group has
+    /// stopped.
     pub(super) fn forget(&self, key: &str) {
         lock(&self.queue).places.remove(key);
     }

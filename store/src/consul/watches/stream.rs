@@ -22,8 +22,8 @@ const MIN_INTERVAL: Duration = Duration::from_millis(200);
 /// by the change go first.
 const PAUSE_AFTER_CHANGE: Duration = Duration::from_millis(10);
 
-/// The minimum pause for each KiB of a listing. Consul sends all keys under the prefix to every
-/// host on every change.
+/// The minimum pause between two reads of the key prefix, per KiB of the response. This limits the
+/// load on Consul, which sends all keys under the prefix to every host on every change.
 const PER_KIB: Duration = Duration::from_micros(250);
 
 /// The bounds on the number of hosts, as used to compute the pause between two reads of the prefix.
