@@ -234,7 +234,8 @@ impl Machine {
         self.core.outbox.take()
     }
 
-    /// Records a fact for the next step. Unlike a step, this decides nothing and sends nothing.
+    /// Updates the state machine's knowledge without running it. The observation takes effect in
+    /// the next call of `step`.
     pub fn observe(&mut self, observation: Observation) {
         match observation {
             Observation::Fence { works } => self.core.vip.set_fence_works(works),
@@ -277,9 +278,9 @@ impl Machine {
         deadlines.into_iter().min()
     }
 
-    /// Returns whether the caller may answer the leader's heartbeats itself, without stepping the
-    /// machine. It may if the machine would do nothing but reply with its promise not to take the
-    /// lock. The caller must report such replies as [`Observation::Vouched`] before the next step.
+    /// Returns whether this host's only reaction to a heartbeat would be to promise the leader not
+    /// to take the lock. If so, the caller may send that reply itself instead of calling `step`. It
+    /// must report such replies as [`Observation::Vouched`] before it next calls `step`.
     pub fn only_vouches(&self) -> bool {
         self.is_voter()
             && self.sees_leader()
@@ -287,9 +288,8 @@ impl Machine {
             && !self.core.vouching.is_suspended()
     }
 
-    /// Returns whether the leader depends on prompt replies from this host to its heartbeats. That
-    /// is so if this host is one of the peers whose replies extend the leader's lease, and that
-    /// lease is shorter than usual.
+    /// Returns whether this host must answer heartbeats quickly, because its replies extend the
+    /// leader's lease and that lease is unusually short.
     pub fn vouches_for_short_lease(&self) -> bool {
         let Some(voters) = self.core.last_list_with_us() else {
             return false;
@@ -430,8 +430,7 @@ impl Machine {
     fn vouched(&mut self, now: Timestamp, answers: &[VoterAnswer]) {
         let mut is_answered = false;
         for answer in answers {
-            // The ID of a vouch request is its send time, so a reply with an ID in the future is
-            // forged.
+            // A reply echoes the time at which we sent the request. A time in the future is forged.
             let sent_at = Timestamp::from_sequence(answer.vouch_request);
             if sent_at <= now {
                 let support = &mut self.core.voter_support;

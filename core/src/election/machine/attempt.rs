@@ -53,7 +53,8 @@ impl Attempt {
     }
 }
 
-/// The maximum number of requests that a [`Series`] has in flight if the store responds to none.
+/// The maximum number of overlapping attempts of a periodic request while the store is not
+/// responding.
 const MAX_IN_FLIGHT: u32 = 8;
 
 /// Schedules a periodic store request. Each request is sent on time, even if earlier ones are still
@@ -94,8 +95,8 @@ impl Series {
         Some(self.in_flight.remove(at))
     }
 
-    /// Makes the next request due at `at`. Does nothing if a request newer than `answered` is in
-    /// flight, because sending that request has already scheduled the next one.
+    /// Schedules the next request for `at`, after the request `answered` has completed. Does
+    /// nothing if a later request is already in flight, because sending it has set the schedule.
     pub(super) fn schedule_next(&mut self, answered: Pending, at: Timestamp) {
         let last = self.in_flight.last();
         if last.is_none_or(|last| last.issued_at < answered.issued_at) {

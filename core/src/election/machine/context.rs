@@ -146,8 +146,8 @@ impl MachineContext {
         }
     }
 
-    /// Rounds `at` down to one of a few fixed instants per `interval`. All groups of the process
-    /// use the same instants, so their requests can be batched.
+    /// Rounds `at` down to a time grid that divides `interval` into equal slots. All groups of the
+    /// process share the grid, so their requests can be batched.
     pub(super) fn shared_instant(&self, at: Timestamp, interval: Duration) -> Timestamp {
         let beat = interval / self.params.pacing.confirm_slots;
         let past = at.since_boot().as_nanos() % beat.as_nanos().max(1);
@@ -166,8 +166,8 @@ impl MachineContext {
             .max(self.params.lease_params.lock_delay() * self.params.pacing.watch_lock_delays)
     }
 
-    /// Returns how long the last leader's lease may still last after a consistent read has shown
-    /// the lock as free: the longest known lock-delay, plus a margin.
+    /// Returns the longest known lock-delay, plus a margin. A leader can lose the lock without
+    /// noticing, so it may keep the VIP for this long after the lock was seen to be free.
     pub(super) fn longest_wait(&self) -> Duration {
         self.lock_delays.longest_wait(&self.params.lease_params)
     }

@@ -23,8 +23,8 @@ impl MachineContext {
         })
     }
 
-    /// Returns the other undrained candidates that are configured with this host's VIPs. If `to` is
-    /// given, returns only those with that trigger value.
+    /// Returns the other candidates that are not drained and have the same VIPs as this host. If
+    /// `to` is given, returns only those with that name.
     pub(crate) fn eligible<'a>(
         &'a self,
         own: &'a SessionId,

@@ -40,8 +40,8 @@ impl MachineContext {
         !self.departure.is_stopping() && (can_lead || self.params.options.witness)
     }
 
-    /// Returns whether this host should give up the lead as soon as a healthy host can take over.
-    /// That is so if it is drained, or if its health check has not been seen passing for too long.
+    /// Returns whether this leader should hand over as soon as a healthy host is available: either
+    /// it is drained, or the last passing result of its health check is too old.
     pub(crate) fn should_step_down(&self) -> bool {
         (*self.health.checks() == Health::Stale
             || self.is_drained() && !self.departure.wants_permit())
@@ -57,9 +57,9 @@ impl MachineContext {
         self.health.is_drained(self.has_candidates())
     }
 
-    /// Returns whether this host has yet to read which VIPs an operator has removed from the group.
-    /// Returns `false` if its store token gives access only to the lock, because waiting for that
-    /// read would then never end.
+    /// Returns whether this host is still waiting for the store's list of the VIPs that an operator
+    /// has removed. A host whose token can access only the lock cannot read that list, and does not
+    /// wait.
     pub(crate) fn lacks_tombstones(&self) -> bool {
         !self.group.tombstones().is_read()
             && self.has_candidates()

@@ -36,7 +36,8 @@ impl MachineContext {
         sighting == Sighting::Restored
     }
 
-    /// Records a read of the keys below the trigger key.
+    /// Updates this host's view of the group from the keys that the hosts publish in the store,
+    /// such as their candidate entries.
     pub(crate) fn record_group_read(&mut self, now: Timestamp, read: GroupRead) {
         let value = &self.params.value;
         for candidate in &read.candidates {

@@ -172,8 +172,8 @@ impl MachineContext {
                 if first {
                     let monitor = self.listener.monitor();
                     let leader = monitor.and_then(HeartbeatMonitor::leader_host);
-                    // Wait only this long for the probe's replies. By then, this standby decides
-                    // whether the leader is dead.
+                    // Keep the probe short: its result is needed when this standby decides whether
+                    // the leader is dead.
                     let within = interval * 3 / 2;
                     self.outbox.push(Action::ProbeNeighbours { leader, within });
                 }
@@ -220,8 +220,8 @@ impl MachineContext {
                 if self.listener.last_followed() == Some(&received.leader) {
                     self.old_holder.hear_leader();
                 }
-                // A heartbeat shows only that this host's network port can receive. A reply from
-                // the leader's VIP shows that the port can also send.
+                // Receiving a heartbeat does not prove that this host can send. So it counts as
+                // connected only if the leader's VIP answers its probes too.
                 if self.listener.record_heartbeat(came, received)
                     && self.reachability.address_answers(self.listener.leader()) == Some(true)
                 {
@@ -229,8 +229,8 @@ impl MachineContext {
                 }
             }
             Message::ProbeReport { group, silence } => {
-                // Ignore the report of a standby that is configured with other VIPs, because it has
-                // probed those.
+                // A standby that is configured with different VIPs has not probed ours, so ignore
+                // what it says about their reachability.
                 let requester = self.group.by_session(&received.from);
                 let differs =
                     requester.is_some_and(|requester| self.params.has_other_addresses(requester));

@@ -46,12 +46,11 @@ impl MachineContext {
         Some(since + options.preempt_after.filter(|_| is_higher)?)
     }
 
-    /// Chooses the successor for a handover after which this host stays a candidate, as in a
-    /// switchover.
+    /// Chooses the next leader for a switchover or similar handover, in which this host remains a
+    /// candidate.
     ///
-    /// Returns `None` if the successor's health check fails and this host's passes. With
-    /// `health-mode: prefer`, such a successor can lead, but would soon hand the lock back to this
-    /// healthier host.
+    /// Returns `None` if this host is healthy and the successor is not. With `health-mode: prefer`,
+    /// that successor could lead, but would soon hand the lock back.
     pub(crate) fn lasting_successor(&self, own: &SessionId, to: Option<&str>) -> Option<Successor> {
         let next = self.successor(own, to)?;
         (self.health.is_failing() || self.passes(self.group.by_session(&next.session)?))

@@ -37,8 +37,8 @@ use crate::election::status::StepDownReason;
 use crate::election::target::Blocker;
 use crate::election::time::Timestamp;
 
-/// How long a stop waits for the liveness check to be removed. Consul would do that by itself
-/// later.
+/// How long a shutdown waits for Consul to deregister the daemon's liveness check. The wait can be
+/// short, because Consul eventually removes the check by itself.
 pub(crate) const DEREGISTER_TIMEOUT: Duration = Duration::from_millis(300);
 
 /// The usual timeout of a handover or release in a process with several groups. The same duration
@@ -134,11 +134,10 @@ impl Resigning {
         }
     }
 
-    /// Starts the step-down of a group's first leader that has found the VIP in use on another
-    /// machine.
+    /// Starts to step down because another machine already uses the VIP of this new group.
     ///
-    /// Instead of releasing the lock, this host resets it to "never had a leader". That makes the
-    /// next host probe until the VIP is unused, whereas a release would let it skip that wait.
+    /// The lock is reset to its initial state instead of being released. The next leader then also
+    /// treats the group as new, and probes until the VIP is unused.
     pub(crate) fn retracting(session: &Session, now: Timestamp) -> Self {
         Self {
             retractions: RETRACTIONS,
@@ -166,11 +165,11 @@ impl Resigning {
         }
     }
 
-    /// Starts to give up the session of a standby that, as far as it knows, does not hold the lock.
+    /// Starts to end a standby's session.
     ///
-    /// The leader may be handing over to this standby right now. If the session then ended while
-    /// holding the lock, all hosts would have to wait for the lock-delay. So a candidate first
-    /// withdraws, and then reads the lock.
+    /// The leader may be handing the lock to this session right now, and ending it then would make
+    /// all hosts wait for the lock-delay. So the standby first withdraws any candidacy, and checks
+    /// who holds the lock.
     pub(crate) fn of_standby(session: &Session, now: Timestamp) -> Self {
         let mut resigning = Self::holding_nothing(session.id.clone(), now);
         if session.candidacy.registered {
@@ -371,8 +370,8 @@ impl Resigning {
     }
 }
 
-/// Returns when to stop waiting for a removal of the VIP that was requested at `since`. Returns
-/// `None` (wait forever) if no fence mutes the VIP.
+/// Returns when to stop waiting for the VIP's removal, which was requested at `since`. Giving up is
+/// safe only if nftables drops the VIP's packets meanwhile. Otherwise this returns `None`.
 fn removal_deadline(core: &MachineContext, since: Timestamp) -> Option<Timestamp> {
     let is_mute = core.params.lease_params.is_muted_until_gone();
     is_mute.then(|| since + core.queued_timeout(REMOVAL_TIMEOUT))

@@ -142,9 +142,8 @@ impl Session {
         !self.is_renewal_overdue(core, now) && self.confirmed_at >= Some(self.renewed_since + time)
     }
 
-    /// Renews the session if that is due. A renewal gets as much time as a leader's read of the
-    /// lock, so that a store that is fast enough for leading is also fast enough for keeping the
-    /// session.
+    /// Renews the session if that is due. A renewal has the same timeout as a leader's read of the
+    /// lock, because a shorter one could lose the session on a slow but usable store.
     pub(crate) fn renew(&mut self, core: &mut MachineContext, now: Timestamp) {
         let lease_params = core.params.lease_params;
         let period = (lease_params.ttl() / 5).min(core.renewal_interval());
@@ -170,9 +169,9 @@ impl Session {
 
 /// Returns the interval between two renewals of the session.
 ///
-/// The daemon refreshes its liveness check only after a response to a renewal or to a lock
-/// confirmation. A standby must therefore renew often. A leader whose confirmations are frequent
-/// enough only needs to renew three times per TTL.
+/// Three renewals per TTL would keep the session alive. But each response also triggers a refresh
+/// of the daemon's liveness check, which must happen more often. Only a leader that confirms its
+/// lock often enough can use the slow rate, because confirmations trigger that refresh too.
 fn renewal_interval(core: &MachineContext, leads: bool) -> Duration {
     let lease_params = &core.params.lease_params;
     match leads && lease_params.confirm_interval() <= core.renewal_interval() {
