@@ -35,9 +35,9 @@ pub struct Pacing {
     /// The timeout of a handover or release. No host has the VIP during that time, but giving up
     /// earlier would make all hosts wait for the lock-delay.
     pub handover_timeout: Duration,
-    /// The timeout for each of the two requests that a standby sends when it stops, to check that
-    /// the leader has not just handed it the lock. If the standby gave up too early, such a lock
-    /// would stay held until its session ends.
+    /// The timeout for each store request that a standby makes while shutting down. These requests
+    /// catch a lock that was handed to it at the last moment, which would otherwise stay held until
+    /// its session ends.
     pub withdraw_timeout: Duration,
     /// How long a watch (blocking query) may stay open, as a multiple of the lock-delay. Applies
     /// only if that is longer than the default. Long watches save load, because each one that times
@@ -62,19 +62,17 @@ pub struct Pacing {
     /// Whether a stopping host deletes the key that advertises it as running but unable to lead
     /// (its member entry). If not, the leader deletes the key, which lets the host stop sooner.
     pub deletes_member_entry: bool,
-    /// The longest time by which a standby delays its shutdown, while it keeps replying to the
-    /// leader's heartbeats. `None` if it stops at once.
+    /// The longest time for which a standby keeps answering heartbeats after it is told to stop.
+    /// `None` if it stops at once.
     ///
-    /// Stopping all groups of a host slows the store down. The delay gives a leader with a short
-    /// lease time to switch to a long one, which tolerates a slow store.
+    /// Stopping many groups slows the store down, so their leaders need time to switch to longer
+    /// leases first.
     pub stop_notice: Option<Duration>,
 
     /// Whether the process's socket sends one heartbeat for all groups.
     pub shares_heartbeats: bool,
-    /// If set, the group's state machine produces a heartbeat only at about this interval, to save
-    /// CPU time. In between, the socket that all groups share sends the group's heartbeats on its
-    /// behalf. That socket also passes only some of the incoming heartbeats on to the state
-    /// machine.
+    /// If set, the state machine handles heartbeats only at about this interval, to save CPU time.
+    /// The shared socket sends the ones in between by itself.
     pub own_beat_interval: Option<Duration>,
     /// Whether the group takes part in vouching, if the host supports it. As a standby, the host
     /// then promises the leader not to take the lock. As the leader, it extends its lease by such
@@ -87,9 +85,8 @@ pub struct Pacing {
     /// heartbeats. This is the minimum time without a reply after which a voter is skipped.
     pub min_voter_silence: Duration,
 
-    /// Whether the leader may use the short lease that the fast takeover needs. Such a lease must
-    /// be extended by every reply to a heartbeat, so this is false if the process has too many
-    /// groups to handle each reply.
+    /// Whether the leader may use a short lease for faster failover. False if the process has too
+    /// many groups to renew each lease on every heartbeat.
     pub allows_short_lease: bool,
 
     /// The longest time for which the driver's event loop sleeps.
@@ -142,7 +139,7 @@ impl Pacing {
         staggers_start: false,
     };
 
-    /// The pacing for a process with several groups, which share store requests and heartbeats.
+    /// The timing for a process with several groups, which share store requests and heartbeats.
     pub const SEVERAL: Self = Self {
         confirm_timeout_intervals: 2,
         aligns_confirms: true,
@@ -154,7 +151,8 @@ impl Pacing {
         ..Self::SINGLE
     };
 
-    /// The pacing for a process with so many groups that they cannot each process every heartbeat.
+    /// The timing for a process with a very large number of groups. It trades failover speed for
+    /// lower load.
     pub const LARGE: Self = Self {
         aligns_renewals: true,
         relaxes_confirms: false,

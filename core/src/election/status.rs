@@ -38,8 +38,8 @@ pub struct Status {
     pub step_down_reason: Option<StepDownReason>,
     /// The problem with the VIP or its interface that keeps this host from trying to lead, if any.
     pub blocker: Option<Blocker>,
-    /// Whether the problem in `blocker` is already over. This host is then only waiting out a
-    /// penalty time before it competes for the lock again.
+    /// Whether `blocker` describes a past problem rather than a current one. This host is then only
+    /// backing off before it competes for the lock again.
     pub was_blocked: bool,
     /// Whether this host is ready to take the VIP over from another program on this host, such as
     /// keepalived. It has done the wait that a new trigger key requires, and takes the lock as soon
@@ -73,9 +73,8 @@ pub struct Status {
     pub twin: Option<SocketAddr>,
     /// Why a switchover request was refused, if that happened in the last step.
     pub refused_request: Option<String>,
-    /// Set if this leader cancelled a planned handover in the last step, which it does when
-    /// vip-manager fails to remove the VIP from this host. The value is the reason why the handover
-    /// was planned.
+    /// The reason for a planned handover that was cancelled in the last step, because vip-manager
+    /// did not remove the VIP from this host.
     pub refused_move: Option<StepDownReason>,
     /// Set if, in the last step, this host ended the session of an unresponsive leader or took its
     /// lock. Contains that leader, and for how long its heartbeats had been missing.
@@ -96,9 +95,8 @@ pub struct Status {
     pub address_answers: Option<bool>,
     /// How many standbys get no answer from this leader's VIP. `None` if no standby reports that.
     pub unanswered: Option<Unanswered>,
-    /// Whether this host became the leader because the standbys could not reach the VIP on the
-    /// previous leader. If so, only an operator can move the VIP back; no automatic switchover
-    /// does.
+    /// Whether this host took over because the VIP was unreachable on the previous leader. If so,
+    /// the VIP is not moved back automatically.
     pub came_unanswered: bool,
     /// Another machine that already answers for the VIP, although the group has never had a leader.
     /// This host does not take the lock while that machine answers.
@@ -128,12 +126,12 @@ impl fmt::Display for Occupant {
     }
 }
 
-/// The virtual IPs of two hosts that have none in common.
+/// A configuration conflict: this host and another host of its group have entirely different VIPs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Mismatch {
     pub ours: Arc<[IpAddr]>,
     pub theirs: Arc<[IpAddr]>,
-    /// Whether the host that has the VIPs in `theirs` is the group's most recent leader.
+    /// Whether the other host in this conflict is the group's most recent leader.
     pub is_with_leader: bool,
 }
 
@@ -163,9 +161,7 @@ pub enum VoterSupport {
     NoVoters(NoVotersReason),
 }
 
-/// Why the fast takeover is unavailable. In a fast takeover, a standby takes the lock from an
-/// unresponsive leader after only a short wait. Without it, the leader uses a longer lease, and a
-/// failover takes longer.
+/// Why the leader uses a long lease, which makes a failover slower.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LongLeaseReason {
     /// Unused: the fence covers every interface.
@@ -438,7 +434,8 @@ pub enum StoreOperation {
     Leaving,
     /// Registering and refreshing the liveness check.
     Living,
-    /// Registering as a candidate, and watching the other candidates.
+    /// Standing for election: requests that register this host as a candidate, or watch the other
+    /// candidates.
     Standing,
     /// Ending the session of a leader whose heartbeats have stopped.
     Deposing,
@@ -460,7 +457,7 @@ pub enum Feature {
 }
 
 impl Feature {
-    /// Returns the operation under which failed requests of this feature are reported.
+    /// Returns the category in which the status reports this feature's store errors.
     pub(crate) const fn operation(self) -> StoreOperation {
         match self {
             Self::Candidates => StoreOperation::Standing,

@@ -59,11 +59,11 @@ use core::time::Duration;
 /// this long after the leader has failed.
 pub const UNLISTED_WAIT: Duration = Duration::from_secs(600);
 
-/// How long a voter lets a leader keep the VIP after that leader has lost the lock, if the leader
-/// considers itself healthy and another host could lead.
+/// How long a healthy leader may keep the VIP after losing the lock, although another host could
+/// lead.
 ///
-/// This covers a restart of the leader's Consul agent. The agent may take two minutes to report the
-/// leader's check as passing, and the leader gets no new session until then.
+/// This lets the leader survive a restart of its Consul agent, after which it may be unable to
+/// create a session for two minutes.
 pub(crate) const VOUCH_GRACE: Duration = Duration::from_secs(150);
 
 /// Distinguishes a host from a replacement machine with the same trigger value. A clone may have
@@ -84,7 +84,7 @@ impl fmt::Debug for MachineId {
     }
 }
 
-/// The identity of a host on a voter list: its trigger value, machine id and heartbeat address.
+/// The identity of a host on a voter list: its name, machine id and heartbeat address.
 #[derive(Clone, Debug, Eq, PartialOrd, Ord)]
 pub struct Host {
     /// The trigger value.
@@ -112,8 +112,8 @@ pub enum VoterKind {
     /// The voter's host also runs the store's raft leader, so the voter and the store would fail
     /// together.
     RunsStoreLeader,
-    /// The voter replies to only some heartbeats, because its process has many groups or is about
-    /// to stop.
+    /// The leader cannot count on a reply to every heartbeat, because the voter's daemon runs many
+    /// groups or is shutting down.
     Sparse,
     /// The voter replies to every heartbeat.
     Prompt,
@@ -124,8 +124,8 @@ pub enum VoterKind {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ListNumber(pub NonZero<u32>);
 
-/// A leader's voter list, as it is kept in the store. A voter is a peer that keeps promising not to
-/// take the lock. Those promises let the leader keep the VIP while the store is unreachable.
+/// The stored list of a leader's voters: the peers that let it keep the VIP during a store outage,
+/// by repeatedly promising not to take the lock.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Voters {
     /// The number that identifies this list. The lock records the same number while the list is

@@ -26,9 +26,9 @@ pub struct Roster {
 /// will not take the VIP". The other is "if I do hold the VIP, I will use only short (1 s) leases".
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Times {
-    /// How long a daemon's promise not to take the VIP lasts (L in the safety argument). It equals
-    /// Patroni's `ttl` minus `loop_wait`. Patroni cannot replace a dead leader sooner than that, so
-    /// the promise never delays such a failover.
+    /// How long a promise not to take the VIP lasts (L in the safety argument): Patroni's `ttl`
+    /// minus `loop_wait`. Patroni needs at least that long to replace a dead leader, so the promise
+    /// causes no extra delay.
     pub promise: Duration,
     /// The longest expected failover: the time for Patroni to replace a dead leader, plus the new
     /// leader's wait before it adds the VIP. A follower that announces that it uses only short (1
@@ -52,17 +52,17 @@ impl Default for Times {
     }
 }
 
-/// A datagram from one follower to another.
+/// A datagram exchanged between the daemons of a Patroni cluster. It can carry time-limited
+/// promises, such as not to take the VIP.
 ///
-/// The hosts' clocks are never compared. Instead, each heartbeat carries a timestamp, which the
-/// other side echoes. If A sends a stamp and B replies with a promise, B counts the promise from
-/// when it received the stamp. A counts it from when it sent the stamp, which is earlier, so A
-/// never relies on the promise for too long.
+/// Clocks are never compared. The host that makes a promise counts it from when it received the
+/// heartbeat that it is answering. The other host counts from when it sent that heartbeat, which is
+/// earlier, so it never relies on the promise for too long.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Heartbeat {
     /// The sender's clock in nanoseconds, plus a random offset that is chosen once per process.
     pub stamp: u128,
-    /// The last stamp that the sender has received from the receiver.
+    /// The `stamp` field of the last heartbeat received from the other host, echoed back to it.
     pub echo: u128,
     /// Whether this heartbeat is a reply. The receiver replies at once to any heartbeat that is
     /// not.
@@ -72,11 +72,11 @@ pub struct Heartbeat {
     pub claim: Claim,
     /// For this long, the sender promises not to take the VIP while the receiver may still hold it.
     pub promise: Duration,
-    /// How long the sender guarantees that any lease that it takes on the VIP is short (1 s). This
-    /// lets the receiver take over sooner if the sender dies.
+    /// For this long, the sender limits its leases on the VIP to 1 s, so that the receiver can take
+    /// over sooner if the sender dies.
     ///
-    /// There is one exception. If the receiver has promised not to take the VIP until some time,
-    /// the sender may take a longer lease that ends before that time.
+    /// A longer lease is still allowed if the receiver has promised not to take the VIP before it
+    /// ends.
     pub short_for: Duration,
 }
 

@@ -39,7 +39,8 @@ enum Step {
 }
 
 impl Vacating {
-    /// Starts the wait. `named_at` is when this host learned that the trigger key names it.
+    /// Starts waiting for vip-manager to remove the VIP from this host. `named_at` is when this
+    /// host learned that it had become the leader.
     pub(crate) fn new(now: Timestamp, named_at: Timestamp) -> Self {
         Self {
             step: Step::CheckAt(named_at + ADDING),
@@ -71,9 +72,8 @@ impl Vacating {
         }
     }
 
-    /// Renews the session and the liveness check while this host waits for vip-manager to remove
-    /// the VIP. Only a host that has already begun to give up its lock needs this, because its
-    /// regular renewals have stopped.
+    /// Keeps the session and its liveness check alive while vip-manager removes the VIP. The
+    /// regular renewals have already stopped if this host is stepping down.
     pub(crate) fn keep_session_alive(
         &mut self,
         core: &mut MachineContext,
@@ -89,8 +89,8 @@ impl Vacating {
         }
     }
 
-    /// Handles the result of a check for the VIP on this host. Returns whether the wait is over,
-    /// because the VIP is gone or vip-manager's time is up.
+    /// Handles the result of checking whether the VIP is still on this host. Returns `true` once
+    /// the VIP is gone, or the wait for vip-manager to remove it has timed out.
     pub(crate) fn address_checked(&mut self, now: Timestamp, stays_for: Option<Duration>) -> bool {
         self.step = match (stays_for, self.written_at) {
             (Some(_), None) => Step::Write(Attempt::Due(now)),

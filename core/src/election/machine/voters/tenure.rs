@@ -37,9 +37,8 @@ impl Tenure {
     pub(crate) fn follow(&mut self, lease_params: LeaseParams) -> bool {
         let before = self.lease;
         if *before.params() != lease_params {
-            // Recompute the lease with the new timing, but cap it. A leader may keep the VIP only
-            // for a limited time (normally 10 minutes) after the store last confirmed its lock.
-            // Without the cap, switching to a longer lease could exceed that time.
+            // A longer lease must still end within the time that a leader may go without
+            // confirmation from the store (normally 10 minutes). `Lease::vouched` enforces that.
             self.lease = Lease::vouched(lease_params, before.confirmed_at(), self.confirmed_at);
         }
         self.lease.end() < before.end()
@@ -70,10 +69,8 @@ impl Tenure {
     pub(crate) fn vouch(&mut self, now: Timestamp, vouched_at: Timestamp) {
         let lease_params = *self.lease.params();
         let lease = Lease::vouched(lease_params, vouched_at, self.confirmed_at);
-        // Decide how much later the new lease must end to be worth applying. Normally each
-        // extension costs a refresh of the VIP's lifetime in the kernel, so extend only about as
-        // often as the store confirms the lock. A lease that nftables enforces is short and cheap
-        // to extend, so every heartbeat reply extends such a lease.
+        // Skip small extensions, because each one means updating the VIP's lifetime in the kernel.
+        // Leases enforced by nftables are short and cheap to extend, so skip nothing for them.
         let step = match lease_params.is_fenced() {
             true => Duration::ZERO,
             false => lease_params.confirm_interval() * 3 / 4,
@@ -100,9 +97,9 @@ impl Tenure {
         self.taken_at
     }
 
-    /// Records a consistent read, sent at `sent_at`, that has shown the lock as ours but does not
-    /// itself extend the lease. It only restarts the limited time for which peers may extend the
-    /// lease without the store.
+    /// Records a consistent read, sent at `sent_at`, which confirmed that this host holds the lock.
+    /// The lease is unchanged, but the limit on leading without the store now counts from this
+    /// read.
     pub(crate) fn record_read(&mut self, sent_at: Timestamp) {
         self.confirmed_at = self.confirmed_at.max(sent_at);
     }

@@ -26,14 +26,13 @@ pub(crate) struct Vouching {
     /// with a new one.
     tenure: VecDeque<SessionId>,
     list: Option<ListNumber>,
-    /// Whether this host believes that the group has no leader, and so extends no host's lease. For
-    /// example, the lock's key is missing, or the lock was released, or its session ended while the
-    /// leader had no voters to keep it going.
+    /// Whether this host believes that the group has no leader, for example because the lock is
+    /// missing or was released. It then extends no host's lease.
     is_vacant: bool,
     /// The sessions of former leaders. This host no longer extends their leases.
     over: VecDeque<SessionId>,
-    /// A session that keeps sending leader heartbeats although the store shows another session
-    /// holding the lock. The timestamp is when this host first noticed that.
+    /// A session that sends heartbeats as the leader without holding the lock, and when this host
+    /// first saw it do so.
     unknown_leader: Option<(SessionId, Timestamp)>,
     /// A leader that wants to step down but still holds the lock, and until when this host declines
     /// to extend its lease.
@@ -47,11 +46,11 @@ impl Vouching {
         self.last_at = self.last_at.max(Some(now));
     }
 
-    /// Returns whether this host answers the heartbeats of the session `leader` with a promise not
-    /// to take the lock.
+    /// Returns whether this host is willing to extend the lease of `leader`, by promising not to
+    /// take the lock.
     ///
-    /// It does so even for a session that it has never seen in the lock. The store may be
-    /// unreachable for this host alone, or may have been down since before this process started.
+    /// It need not have seen `leader` hold the lock, since this host may be unable to reach the
+    /// store.
     pub(crate) fn is_for(&self, leader: &SessionId) -> bool {
         let is_suspended = self
             .suspended
@@ -78,8 +77,8 @@ impl Vouching {
         self.is_vacant = true;
     }
 
-    /// Records that a new leader has taken over, so that this host no longer extends the lease of
-    /// the previous leader's sessions.
+    /// Records a change of leader. From now on, this host does not extend the previous leader's
+    /// lease.
     pub(crate) fn begin_tenure(&mut self) {
         self.is_vacant = false;
         for session in self.tenure.drain(..).rev() {
@@ -135,8 +134,7 @@ impl Vouching {
         remember(&mut self.over, leader.clone());
     }
 
-    /// Makes this host decline the requests of the session `leader` to extend its lease, until the
-    /// time `until`.
+    /// Stops extending the lease of `leader` until the given time.
     pub(crate) fn suspend(&mut self, leader: SessionId, until: Timestamp) {
         self.suspended = Some((leader, until));
     }

@@ -15,25 +15,23 @@ use crate::election::rules::Rule;
 use crate::election::time::Timestamp;
 use crate::election::voters::{Host, MachineId, VoterKind};
 
-/// The longest gap in a standby's heartbeat replies that is taken as a sign that it has died. The
-/// store would have dropped a dead standby within this time. So if the store still lists it after a
-/// longer gap, the standby is alive and only its datagrams are being lost.
+/// How long a standby that has stopped answering heartbeats is presumed dead. The store removes a
+/// dead standby within this time, so one that is still registered afterwards must be alive.
 const PRESUMED_DEAD_FOR: Duration = Duration::from_secs(30);
 
 #[derive(Debug)]
 pub(super) struct KnownHost {
     pub(super) host: Host,
     pub(super) contact: Contact,
-    /// Whether a session holds this host's entry. If so, the host reaches the store, and can take
-    /// or free the lock without delay.
+    /// Whether the peer is registered in the store with a live session, and so can take or free the
+    /// lock without delay.
     pub(super) is_ready: bool,
     /// The send time of the newest heartbeat to which this host has replied.
     pub(super) answered: Option<Timestamp>,
     /// When this host's entry was first read from the store.
     met_at: Option<Timestamp>,
-    /// How reliably this host replies to heartbeats, according to its own last reply. Until it has
-    /// replied, assume that it answers only some heartbeats (`Sparse`). A leader with such a voter
-    /// does not permit the fast takeover.
+    /// How reliably the peer says that it answers heartbeats. Until its first reply, this is the
+    /// cautious default `Sparse`.
     pub(super) voter: VoterKind,
 }
 
@@ -106,9 +104,8 @@ impl VoterSupport {
             && silence.is_some_and(|silence| missed < silence && silence < PRESUMED_DEAD_FOR)
     }
 
-    /// Returns the names of the peers that have a live session in the store, but have long left
-    /// this leader's heartbeats unanswered. The silence counts at the earliest from `since`, when
-    /// this host became the leader.
+    /// Returns the names of the peers that have a live session in the store, but have stopped
+    /// answering heartbeats. Time before `since`, when this host became the leader, is not counted.
     pub(crate) fn unreachable_hosts(
         &self,
         now: Timestamp,
@@ -124,9 +121,9 @@ impl VoterSupport {
         silent.map(|known| known.host.value.clone()).collect()
     }
 
-    /// Updates the known hosts from a read of the group. A host whose entry has disappeared is kept
-    /// for as long as it replies or is on a voter list, unless it has come back under another name
-    /// or address.
+    /// Updates the list of peers from their registrations in the store. A peer that is no longer
+    /// registered is kept while it still answers heartbeats or is listed as a voter, unless it has
+    /// registered again under another name or address.
     pub(crate) fn meet_voters(&mut self, now: Timestamp, group: &Group, params: &Params) {
         let held = group.held_entries();
         let held = held

@@ -34,10 +34,9 @@ const WARNING_LASTS: Duration = Duration::from_secs(30);
 pub(super) struct Warning {
     index: u64,
     at: Timestamp,
-    /// Whether any peer has replied to a heartbeat since the leader was warned that the store is
-    /// about to lose its quorum. If so, that peer can extend the lease during the outage, and the
-    /// leader need not list itself as its only voter. This stays true if the peer later goes
-    /// silent, because that may be a real failure and not the planned shutdown.
+    /// Whether any peer has answered a heartbeat since the store outage was announced. If so, the
+    /// leader relies on its peers to get through the outage. This is never reset, because a peer
+    /// that then goes silent may really have failed.
     has_voter: bool,
 }
 
@@ -48,9 +47,9 @@ impl Request {
 }
 
 impl VoterSupport {
-    /// Records a warning that the store is about to lose its quorum, and expires an old one.
-    /// `index` is the store index of the warning's key, if there is one. No timer is needed,
-    /// because this runs with each heartbeat.
+    /// Tracks the warning that announces a planned store outage, and drops it after
+    /// `WARNING_LASTS`. `index` is the warning's modify index in the store, or `None` if there is
+    /// no warning. This runs on every heartbeat, so it needs no timer.
     pub(crate) fn heed_warning(
         &mut self,
         now: Timestamp,
@@ -74,9 +73,8 @@ impl VoterSupport {
         }
     }
 
-    /// Returns whether `request` warns that the store is about to lose its quorum, and this leader
-    /// is not yet able to keep the VIP without the store. It is able once all its voters have
-    /// extended its lease after the warning.
+    /// Returns whether `request` announces a store outage that this leader is not ready for yet.
+    /// The leader is ready once its voters have extended its lease after the announcement.
     pub(crate) fn is_unprepared_for(
         &self,
         request: &Request,
@@ -114,9 +112,8 @@ impl VoterSupport {
             )
     }
 
-    /// Returns whether this leader needs no peer's reply to extend its lease, because its voter
-    /// list names no other host. If a write of the list is still unconfirmed, that must be true of
-    /// both the old and the new list.
+    /// Returns whether the leader is its own only voter, and so can extend its lease without any
+    /// peer's reply. Unacknowledged writes of the voter list are checked too.
     pub(crate) fn lists_no_other_host(&self, lease_params: &LeaseParams) -> bool {
         let mut lists = self.lists.iter();
         match lease_params.keeps(Rule::LeaderOnlyListIsConfirmed) {
