@@ -112,10 +112,10 @@ impl Request {
         };
         let outcome = match self.succession.removal {
             Removal::NotSeen => outcome,
-            // The leader is waiting for vip-manager to remove the VIP. Keep polling, even if our
-            // switchover request has disappeared from the store. A leader that gives up first
-            // deletes the request, and then writes its name back to the lock. If we stopped between
-            // those two steps, we would report the wrong error.
+            // The leader is waiting for vip-manager to remove the VIP. Keep polling even if our
+            // switchover request has disappeared. If the leader abandons the handover, it deletes
+            // the request before it writes its name back to the lock. Stopping between those steps
+            // would report the wrong error.
             Removal::Awaited => return true,
             Removal::Failed => Err(HandoverError::VipNotRemoved(self.succession.from.clone())),
         };

@@ -224,10 +224,10 @@ fn flag_different_vips(hosts: &mut [HostView], holder: &SessionId, below: &Group
     }
 }
 
-/// Adds each host that is drained in all groups to the views from which it is missing.
+/// Makes a host that is drained in all groups appear in every group's host list.
 ///
-/// The store may show such a host in only one group: a drained host is not registered as a
-/// candidate, and the session that its groups share is named after just one of them.
+/// The store may show such a host in only one group. A drained host is not registered as a
+/// candidate, and its shared session carries the name of just one group.
 pub(crate) fn show_host_drains(groups: &mut [GroupView], drains: &BTreeMap<String, Attribution>) {
     for (value, attribution) in drains {
         let Some(known) = groups.iter().find_map(|group| group.host(value)).cloned() else {
@@ -277,9 +277,9 @@ fn view(
     data: &GroupData,
 ) -> HostView {
     let daemon = data.daemon.as_ref().filter(|_| here);
-    // Several groups can share one session, but its name identifies only one of them. For the other
-    // groups, `part.sessions` is therefore empty. So also accept the local daemon's own report that
-    // it has a session.
+    // `part.sessions` holds the sessions that are named after this group. That misses a shared
+    // session that is named after another group, so also accept the local daemon's report that it
+    // has a session.
     let has_session = !part.sessions.is_empty() || daemon.is_some_and(|own| own.session.is_some());
     let role = if leads {
         HostRole::Leader
@@ -324,8 +324,8 @@ const DOWN: &str = "down or unreachable";
 
 const HEALTH_UNKNOWN: &str = "unknown: its session is unreadable, or belongs to another program";
 
-/// Returns the health text for a leader whose session has ended, but which keeps the VIP with the
-/// support of its voters.
+/// Describes, for `status`, a leader that has lost its session but keeps the VIP because the peers
+/// in `voters` extend its lease.
 fn without_session(voters: &[String]) -> String {
     let who = match voters {
         [] => "other hosts".to_owned(),
@@ -425,7 +425,7 @@ fn why_unfit(
             let text = since_when(&sentence(&word.why), &word.since);
             return Statement::read(&text, &word.codes);
         }
-        // The host has published no reason, so state only what is known. Its daemon may even be
+        // The host has not said why it is not a standby, so do not guess. Its daemon may even be
         // dead: a session outlives a killed daemon for a while, and a passing liveness check may
         // belong to another daemon on the same host.
         (_, HostRole::Standby, _) => {

@@ -150,9 +150,9 @@ pub(crate) fn host_data(group: &str, data: &GroupData) -> BTreeMap<String, HostD
         .iter_mut()
         .filter(|(_, part)| part.alive.is_none())
     {
-        // No Consul service was found for this host under this group's name. A daemon with several
-        // groups may have named its service after another one, so search by host and node. Prefer a
-        // live service, because that of a dead process remains for a while.
+        // This host has no Consul service named after this group. The service may be named after
+        // another of the daemon's groups, so search by host and node. Prefer a live service,
+        // because a dead daemon's service stays registered for a while.
         let shared = data.known_services().filter(|service| {
             let is_same_node = part
                 .node

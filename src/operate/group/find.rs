@@ -16,8 +16,9 @@ impl Named for GroupView {
     }
 }
 
-/// Keeps only the groups that match one of `names`, or whose leader does. Keeps all groups if
-/// `names` is empty. Returns whether any of the names is a host name.
+/// Filters `groups` by `names`. A group name selects that group, and a host name selects the groups
+/// that the host leads. Keeps all groups if `names` is empty. Returns whether any of the names is a
+/// host name.
 ///
 /// # Errors
 ///

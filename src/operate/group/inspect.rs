@@ -192,10 +192,10 @@ impl<S: Admin> Inspector<S> {
             .await
     }
 
-    /// Returns a trigger key that is consistent with `entries`, the keys below it, which were read
-    /// later. The lock carries the number of the leader's current voter list. If `entries` has a
-    /// different list, the leader replaced it between the two reads, so the trigger key is read
-    /// again.
+    /// Rereads the group's lock (`key`) if it is older than `entries`, which were read after it.
+    ///
+    /// The lock refers by number to the leader's list of supporting peers (voters). If `entries`
+    /// contains a different list, the leader replaced the list between the two reads.
     async fn matching_key(
         &self,
         group: &str,

@@ -8,8 +8,8 @@ use super::view::{GroupView, HostRole};
 use crate::operate::text::{seconds, sentence, since_when};
 use crate::status::verdict::{Kind, Reason, State};
 
-/// Detects an overwritten trigger key, and several hosts that use the same name. `written` is the
-/// host name currently stored in the trigger key.
+/// Detects two faults: the store key that names the leader has been overwritten, or several hosts
+/// use the same name. `written` is that key's current value.
 pub(crate) fn session_faults(
     view: &GroupView,
     written: Option<&str>,

@@ -58,12 +58,11 @@ pub(crate) enum Successor {
     NoHost,
 }
 
-/// The records that a new leader is expected to write to the store after a handover.
+/// Which store writes to wait for after a handover, as proof that the new leader is alive. Holding
+/// the lock is no proof, because it can be handed to a host that has just died.
 ///
-/// A host can be handed the lock even if it has just died, so the command waits for one of these
-/// writes as a sign of life. Both records are optional, so a record is expected only if the old
-/// leader wrote it too. One lists the peers that extend the leader's lease (its voters). The other
-/// is an entry in the history of leader changes.
+/// A leader may write a list of the peers that extend its lease (its voters), and an entry in the
+/// leader history. Both are optional, so we expect only those that the old leader wrote.
 #[derive(Clone, Copy, Debug, Default)]
 struct ActivityRecords {
     lists_voters: bool,
@@ -78,8 +77,9 @@ impl ActivityRecords {
         }
     }
 
-    /// Returns true if the new lock holder has not yet written the expected voter list or history
-    /// entry. Until it does, there is no evidence that it is alive.
+    /// Returns true if the new lock holder has not yet shown that it is alive. It does so by
+    /// writing to the store, either a list of the peers that extend its lease or an entry in the
+    /// leader history.
     fn are_missing(self, now: &GroupState) -> bool {
         let LockState::Held { value, list, .. } = &now.lock else {
             return false;
@@ -124,11 +124,11 @@ impl Succession {
         }
     }
 
-    /// Updates the tracking with the group's state `now`. Returns true while an active new leader
-    /// is still expected.
+    /// Updates the handover's progress from the group's latest state `now`. Returns true if the
+    /// caller should keep waiting for a new leader.
     ///
-    /// Any new leader is accepted, because a successor that is drained at the same time passes the
-    /// lock on again.
+    /// Any host counts as the new leader, because the intended one may itself be drained and hand
+    /// the lock to a third host.
     pub(crate) fn update(&mut self, now: &GroupState) -> bool {
         self.removal = match self.removal {
             _ if now.lock.holder() != self.session.as_ref() => Removal::NotSeen,
@@ -144,10 +144,10 @@ impl Succession {
             now.lock.holder().is_some(),
             self.activity_records.are_missing(now),
         );
-        // Normally the new leader proves that it is alive by writing a voter list or a history
-        // entry, but some hosts write neither. So if the old leader had no voter list either, count
-        // the first host that received the lock as the new leader, as long as it still holds the
-        // lock.
+        // A new leader normally proves that it is alive by writing to the store, but some hosts
+        // write nothing. If the old leader wrote no list of voters, its successor may not either.
+        // In that case, accept the first host that was handed the lock, as long as it still holds
+        // it.
         let first = self.first_handover.as_ref().map(|(session, _)| session);
         let may_outlast = !self.activity_records.lists_voters && first == now.lock.holder();
         self.successor = match leader(&now.lock).map(one_line) {

@@ -12,8 +12,8 @@ use crate::operate::wait::READY_TIMEOUT;
 use crate::operate::{Error, GroupView, HostRole, Operator};
 
 impl<S: Admin> Operator<'_, S> {
-    /// Runs `command`, which moves leaders, and then waits until every group that had voters before
-    /// has them again.
+    /// Runs `command`, which moves leaders. Then, in each group whose old leader had voters (peers
+    /// that extend its lease), waits until the new leader has some too.
     ///
     /// If the store is unreachable, fails without running `command`, which would only wait for the
     /// same timeout again.
