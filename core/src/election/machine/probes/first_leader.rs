@@ -43,10 +43,11 @@ pub(crate) struct FirstLeader {
     /// Whether this host is probing ahead of time, while another program such as keepalived still
     /// has the VIP on this host. It does so only if an operator has named it in a switchover.
     is_ahead: bool,
-    /// Until when this host steps down if it finds the VIP on another machine. This safeguard is
-    /// for a host that an operator has let take over from a local program, such as keepalived,
-    /// without the usual wait after that program removes the VIP. The safeguard ends when that wait
-    /// would have ended. `None` if no wait is being skipped.
+    /// The end of the period in which this host steps down if another machine has the VIP.
+    ///
+    /// An operator can let this host take over from a local program, such as keepalived, without
+    /// first waiting for the VIP to stay unused. This period replaces that wait, and ends when it
+    /// would have. `None` if no wait is being skipped.
     skipped_until: Option<Timestamp>,
     /// Another machine that was found to have the VIP. Set until this host has stepped down because
     /// of it.
@@ -66,8 +67,8 @@ impl FirstLeader {
         self.skipped_until.is_some()
     }
 
-    /// Updates whether this host may skip the wait before a group's first election, in which probes
-    /// of the VIP must go unanswered.
+    /// Updates whether this host may become a new group's leader without first waiting for the VIP
+    /// to stay unused.
     ///
     /// - `has_foreign_vip`: another program, such as keepalived, has the VIP on this host.
     /// - `is_named`: a switchover request names this host.
@@ -107,8 +108,8 @@ impl FirstLeader {
         self.conflicting_host.take()
     }
 
-    /// Returns the time at which probes of the VIP had gone unanswered for long enough to consider
-    /// it unused. Returns `None` if they have not yet.
+    /// Returns when this host concluded from its unanswered probes that the VIP is unused, or
+    /// `None` if it has not yet.
     pub(crate) const fn unused_at(&self) -> Option<Timestamp> {
         self.unused_at
     }
@@ -118,7 +119,8 @@ impl FirstLeader {
         Some(self.silent_since? + times.silence_after(self.answered))
     }
 
-    /// Returns the last machine that replied to a probe, as long as this host is still waiting.
+    /// Returns the last machine that replied to a probe, or `None` once the VIP is considered
+    /// unused.
     pub(crate) fn occupant(&self) -> Option<Occupant> {
         self.occupant.filter(|_| self.unused_at.is_none())
     }
@@ -131,9 +133,9 @@ impl FirstLeader {
 
     /// Returns the next probe of the VIP, if one is due and `may_probe` allows it.
     ///
-    /// While the store is down (`lacks_store`), the unanswered probes so far are discarded. The VIP
-    /// may belong to another group that has lost its leader, and that cannot elect a new one until
-    /// the store is back.
+    /// A store outage (`lacks_store`) restarts the wait for the VIP to stay unused. Unanswered
+    /// probes prove nothing then, because another group may own the VIP and be unable to elect a
+    /// leader.
     pub(crate) fn poll(
         &mut self,
         now: Timestamp,
@@ -172,8 +174,8 @@ impl FirstLeader {
         self.due = Some(now + times.probe_interval());
         if let Some(occupant) = found {
             self.record_occupant(now, occupant);
-        // Measure the VIP's silence from the end of the first unanswered probe. The time of the
-        // request would overstate the silence, because the probe may have been sent much later.
+        // Count the time without replies from the end of the first unanswered probe. Counting from
+        // its request would be too generous, because sending may have been delayed.
         } else if probed_at
             >= *self.silent_since.get_or_insert(now) + times.silence_after(self.answered)
         {
@@ -188,9 +190,8 @@ impl FirstLeader {
     }
 
     const fn is_ready_to_probe(&self) -> bool {
-        // Stop probing once this host is about to acquire the lock. The acquire is preceded by a
-        // final probe of its own, and the driver runs only one probe at a time, so a probe from
-        // here would cancel that one.
+        // Stop the periodic probes when this host is about to acquire the lock. Only one probe can
+        // run at a time, so they would cancel the final probe that precedes the acquire.
         let is_about_to_lead = self.skips_wait() && self.unused_at.is_some();
         !is_about_to_lead && self.probed_at.is_none()
     }
@@ -200,7 +201,8 @@ impl FirstLeader {
     }
 }
 
-/// Returns the step-down reason of a first leader that has found the VIP on the machine `conflicting_host`.
+/// Returns the reason for stepping down when a new group's leader finds that `conflicting_host` has
+/// the VIP too.
 pub(crate) fn conflict_reason(conflicting_host: Occupant) -> StepDownReason {
     StepDownReason::Blocked(Blocker::Refused(format!(
         "{conflicting_host} right after this host added the VIP; on that machine, stop keepalived or \

@@ -42,8 +42,9 @@ pub fn was_held(read: &GroupRead, address: IpAddr) -> Option<bool> {
     records(read).find_map(|(recorded, is_held)| (recorded == address).then_some(is_held))
 }
 
-/// Returns whether `address` is new to the group: the store records it neither as served nor as
-/// removed. If the store has no records of served VIPs at all, no VIP is new.
+/// Returns whether `address` is new to the group, which means that the store shows neither that the
+/// group uses it, nor that an operator has removed it. Always `false` if the store has no VIP
+/// records at all.
 pub fn is_new(read: &GroupRead, address: IpAddr) -> bool {
     has_records(read) && was_held(read, address) != Some(true) && !is_removed(read, address)
 }
@@ -59,15 +60,15 @@ fn records(read: &GroupRead) -> impl Iterator<Item = (IpAddr, bool)> {
     })
 }
 
-/// The check that must pass before a host adds a new VIP for which no machine has replied so far.
+/// How a host verifies that a newly configured VIP is unused before adding it. Once a machine has
+/// answered for the VIP, one unanswered probe is never enough.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NewAddressCheck {
     /// One unanswered probe is enough. A VIP that the current leader is configured with needs no
     /// probe, unless the store records it as not served.
     SingleProbe,
-    /// Probes must go unanswered for longer than a failover takes, as for [a group's first
-    /// leader](super::first_leader). A VIP is exempt if the store records that the group serves it.
-    /// Being in the leader's configuration is not enough. Used with the option `machine-file`.
+    /// Probes must go unanswered for longer than a failover takes. Only a VIP that the store lists
+    /// as the group's own needs no probes. Selected by the option `machine-file`.
     FullWait,
 }
 
@@ -88,7 +89,8 @@ pub enum ReplySource {
     Unknown,
 }
 
-/// This host's VIPs that are new to its group.
+/// The VIPs in this host's config file that its group does not use yet, and the progress of probing
+/// them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NewAddresses {
     pub all: Vec<IpAddr>,
@@ -100,7 +102,7 @@ pub struct NewAddresses {
     pub needed_silence: Duration,
     /// When the first of the current run of unanswered probes ended.
     pub silent_since: Option<Timestamp>,
-    /// The VIPs that the store records as served, but that this leader's config file lacks. The
+    /// The VIPs that this leader's config file lacks, but that the store still lists as in use. The
     /// leader has yet to clear those records.
     pub unserved: Vec<IpAddr>,
     /// The new VIPs that another machine uses, and that the store has yet to record as not served.
@@ -111,7 +113,7 @@ pub struct NewAddresses {
 
 #[derive(Debug, Default)]
 pub(crate) struct NewAddressWait {
-    /// `None` if no VIP is treated as new.
+    /// How newly configured VIPs are checked, or `None` if they are not checked.
     check: Option<NewAddressCheck>,
     new: NewAddresses,
     /// This host's configured VIPs, except those that an operator has removed from the group.
@@ -185,10 +187,9 @@ impl NewAddressWait {
         let others = Vec::from_iter(others.map(|(address, _)| address));
         self.new.unserved.retain(|address| others.contains(address));
         self.recorded_for_others = Some(others);
-        // A VIP without a record in the store normally counts as new once any other VIP has a
-        // record. But a new group writes its records one by one, so the first record would make all
-        // its other VIPs look new. Prevent that if the first read shows no records, by setting
-        // `leader_vips` to the empty list.
+        // A new group records its VIPs in the store one by one. After the first record, its other
+        // VIPs would look newly added. An empty `leader_vips` prevents that: it means that a
+        // missing record alone does not make a VIP new.
         if self.records.is_none() && !has_records(read) {
             self.leader_vips.get_or_insert_default();
         }
@@ -211,8 +212,8 @@ impl NewAddressWait {
         }
     }
 
-    /// Updates which new VIPs must stay off, and whether that keeps this host from leading. Call
-    /// this at the start of each step of the state machine.
+    /// Updates which newly configured VIPs must not be added yet. If that is all of its VIPs, this
+    /// host cannot lead. Call this at the start of each step of the state machine.
     pub(crate) fn update(
         &mut self,
         now: Timestamp,
@@ -267,10 +268,9 @@ impl NewAddressWait {
             if !self.taken.contains(&address) {
                 self.taken.push(address);
             }
-            // Remember the reply, so that later probes must go unanswered for longer. In
-            // `SingleProbe` mode, skip this if the reply comes from one of the group's own hosts.
-            // Such a reply usually just means that the VIP is being moved to this group from
-            // another one on that host.
+            // A reply lengthens the time for which the VIP must then stay silent. `SingleProbe`
+            // exempts replies from our own hosts, which usually just mean that the VIP is being
+            // moved here from another group.
             if reply.source == ReplySource::Unknown || !self.is_single_probe() {
                 self.answered.get_or_insert((now, now)).1 = now;
             }
@@ -309,12 +309,11 @@ impl NewAddressWait {
         }
     }
 
-    /// Returns whether a probe reply is harmless because it comes from the group's leader, which
-    /// has just added the VIP and has not recorded it in the store yet.
+    /// Returns whether a probe reply comes from the group's own leader, and so shows no conflict.
+    /// The leader may have added the VIP without recording it in the store yet.
     ///
-    /// If the leader has only this one VIP, any reply is attributed to the leader. A host cannot
-    /// lead without a usable VIP, so the leader must already have checked that no other machine has
-    /// this one.
+    /// If this is the leader's only VIP, the sender is not checked: the leader could not lead
+    /// without having found that VIP unused.
     fn is_from_leader(&self, reply: &ProbeReply) -> bool {
         let named = self.leader_vips.as_deref().unwrap_or_default();
         named.contains(&reply.occupant.address)
@@ -357,13 +356,11 @@ impl NewAddressWait {
         self.update_contested();
     }
 
-    /// Finds the VIPs that the store records as served, but that this leader's config file lacks.
-    /// The leader will clear their records. This is done once each time that the host becomes
-    /// leader.
+    /// Finds the VIPs that this leader's config file lacks, so that their records in the store can
+    /// be cleared. Runs once each time that this host becomes leader.
     ///
-    /// Nothing is cleared until this host has added its own VIPs (`is_held`). If it fails to, the
-    /// next leader may still use the recorded VIPs, and would have to probe them as new ones if
-    /// their records were gone.
+    /// It waits until this host has added its own VIPs (`is_held`). If that fails, the next leader
+    /// may still need the records, and would otherwise have to probe those VIPs as new ones.
     fn choose_unserved(&mut self, is_held: bool) {
         if !is_held {
             self.has_chosen = false;
