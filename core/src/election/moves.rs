@@ -37,22 +37,20 @@ pub struct Standing {
     pub leads: bool,
     /// The time since this process last became, or stopped being, the leader.
     pub in_role_for: Duration,
-    /// The trigger value and advertised priority of each candidate that is not drained.
+    /// The host name and advertised priority of each candidate that is not drained.
     pub ready: Arc<[(String, i32)]>,
     /// How many of this host's leases have expired.
     pub expired_leases: u32,
     /// Whether the leader's VIP answers this host's probes, or `None` if that is unknown.
     pub address_answers: Option<bool>,
-    /// Whether this host became the leader because the VIP did not answer probes while the previous
-    /// leader had it.
+    /// Whether this host took over because the VIP was unreachable on the previous leader.
     pub came_unanswered: bool,
     /// Whether this host must not ask for leadership back, whatever its priority. True if its
     /// configured VIPs differ from those of other hosts, if it cannot reach the store, or if it
     /// last stopped leading because other hosts could not reach the VIP on it.
     pub is_in_doubt: bool,
-    /// Whether the leader may refuse a switchover, which happens if it relies on vip-manager and
-    /// vip-manager does not remove the VIP. Every attempt briefly removes the leader's name from
-    /// the trigger key, so repeated requests are sent with a backoff.
+    /// Whether a switchover can be refused because the leader's vip-manager fails to remove the
+    /// VIP. Each attempt disturbs the leader, so retries use a backoff.
     pub leader_may_refuse: bool,
 }
 
@@ -73,10 +71,9 @@ impl Standing {
             address_answers: status.address_answers,
             came_unanswered: status.came_unanswered,
             is_in_doubt: status.mismatch.is_some()
-                // Request no switchover while the store is unreachable, because the leader and the
-                // lock's key may be gone by now. Without that key, a host must first probe the VIP
-                // for a while to be sure that it is unused. A switchover request that names this
-                // host could let it skip that safety check.
+                // Request no switchover while the store is unreachable. The lock may have been
+                // deleted meanwhile, and a request naming this host could then let it skip the
+                // check that the VIP is unused.
                 || problem.is_some_and(|problem| problem.kind == FailureKind::Unavailable)
                 || matches!(status.step_down_reason, Some(StepDownReason::Unanswered(_))),
             ..Self::default()

@@ -22,7 +22,7 @@ impl StoreNouns {
     };
 }
 
-/// An operator message whose wording depends on the kind of store.
+/// A message for the operator that is worded differently for Consul and etcd.
 pub trait Sentence {
     /// Writes the message with the given store-specific wording.
     fn write(&self, f: &mut dyn fmt::Write, nouns: &StoreNouns) -> fmt::Result;

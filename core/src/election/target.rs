@@ -15,17 +15,16 @@ use crate::election::store_nouns::{Sentence, StoreNouns};
 pub enum VipTarget {
     /// The VIP must not be on the interface.
     Absent,
-    /// Leave the VIP as it is: do not add, refresh or remove it. If present, it stays until its
-    /// lifetime in the kernel ends.
+    /// Leave the VIP as it is. If present, it stays until its lifetime in the kernel ends.
     ///
-    /// A restarted daemon uses this while it checks whether it can continue with the previous
-    /// process's session. It does so only if the kernel would end the VIP in time by itself.
+    /// Used after a restart, while the daemon checks whether it is still the leader.
     Kept,
     /// The VIP must be on the interface until this lease ends.
     HeldUntil(Lease),
 }
 
-/// The desired state of the VIP, with a version number that reports refer to.
+/// The desired state of the VIP. It is versioned, so that status reports about an earlier desired
+/// state can be recognised.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DesiredVipState {
     /// Increases whenever `target` changes to another variant or the lease parameters change, but

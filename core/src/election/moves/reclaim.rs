@@ -33,10 +33,9 @@ struct HoldDown {
 }
 
 impl HoldDown {
-    /// Returns how long this host refrains from asking for leadership back, now that it has once
-    /// more lost the VIP through an expired lease. `last` is the previous such pause. Each pause is
-    /// twice as long as the previous one, up to a maximum. If the previous one ended long ago, the
-    /// length restarts at the minimum.
+    /// Starts a backoff after this host's lease has expired, during which it does not ask to lead
+    /// again. The backoff is twice as long as the previous one (`last`), up to a maximum. It resets
+    /// to the minimum if `last` ended long ago.
     fn after(last: Option<&Self>, now: Timestamp, expired_leases: u32) -> Self {
         let last = last.filter(|last| now < last.until + MAX_HOLD_DOWN);
         let length = last.map_or(FIRST_HOLD_DOWN, |last| (last.length * 2).min(MAX_HOLD_DOWN));
@@ -112,9 +111,8 @@ fn outranks_leader(group: &Standing) -> bool {
     let Some((own, leader)) = group.priority_of(&group.own).zip(leader) else {
         return false;
     };
-    // A leader whose health check fails advertises its priority minus `DEMOTION`. Do not ask it to
-    // hand over just for that reason, because it decides by itself when to do so. So add `DEMOTION`
-    // back, and require that this host's configured priority is higher too.
+    // Compare the configured priorities too. A leader with a failing health check advertises a
+    // lowered priority, but decides for itself when to hand over.
     let configured = leader + if is_demoted(leader) { DEMOTION } else { 0 };
     own > leader
         && group.priority > configured

@@ -22,8 +22,8 @@ use crate::election::time::Timestamp;
 #[derive(Debug)]
 pub(crate) struct Watches {
     all: Vec<Watch>,
-    /// The newest index that any read has returned. It is 0 until the first consistent read, and no
-    /// watch is sent until then.
+    /// The highest store index returned by any read. It is 0 until the first consistent read has
+    /// completed; watching starts only after that.
     seen: u64,
 }
 
@@ -43,9 +43,8 @@ pub(crate) enum Hint {
     MayHaveChanged(LockRead),
     /// The index has fallen. A snapshot was restored, or a lagging server has answered.
     Restored(LockRead),
-    /// The index is unchanged, but the key's state may still differ. For example, the store is
-    /// restored to an old snapshot and then to a newer one, which happens to have the index that
-    /// this host last saw.
+    /// The watch returned the same index as before. The key's content may still have changed,
+    /// because restoring a snapshot can reuse an index.
     Same(LockRead),
 }
 

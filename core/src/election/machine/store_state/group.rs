@@ -139,13 +139,14 @@ impl Group {
         listed.len() >= GroupRead::MAX_CANDIDATES
     }
 
-    /// Returns the trigger values of the candidates and the other members.
+    /// Returns the host names of all candidates and other members of the group.
     pub(crate) fn host_values(&self) -> impl Iterator<Item = &str> {
         let candidates = self.candidates.iter().map(|one| one.value.as_str());
         candidates.chain(self.members.iter().map(|one| one.value.as_str()))
     }
 
-    /// Returns the entries that a session holds: those of the candidates and the witnesses.
+    /// Returns the registrations of all hosts that have a live session, both candidates and
+    /// witnesses.
     pub(crate) fn held_entries(&self) -> impl Iterator<Item = &Candidate> {
         self.candidates.iter().chain(&self.witnesses)
     }
@@ -292,7 +293,7 @@ impl Group {
         self.members.iter().find(|member| member.value == value)
     }
 
-    /// Returns the VIPs that the entry of this session names.
+    /// Returns the VIPs that the host with this session has advertised in the store.
     pub(crate) fn vips_of(&self, session: &SessionId) -> Arc<[IpAddr]> {
         self.vips.of(session)
     }
@@ -301,8 +302,8 @@ impl Group {
         &self.check_skew
     }
 
-    /// Records whether the `prefer` check of the lock's holder is failing, unless the holder is
-    /// this host.
+    /// Records whether the leader's health check is failing (`health-mode: prefer`). Does nothing
+    /// if this host is the leader.
     pub(crate) fn record_leader_health(&mut self, holder: &SessionId, own_value: &str) {
         let mut entries = self.candidates.iter().chain(&self.witnesses);
         let leader = entries.find(|entry| entry.session == *holder);

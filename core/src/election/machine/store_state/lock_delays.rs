@@ -83,8 +83,8 @@ impl LockDelays {
         if attempt.answered_by(op).is_none() {
             return false;
         }
-        // If the token may not read the holder's session, fall back on the lock-delays that are
-        // already known.
+        // The leader's lock-delay is stored in its session. If the store's ACL denies us that read,
+        // make do with the lock-delays seen so far.
         let known = match result {
             Ok(Answer::LockDelay(lock_delay)) => Some(lock_delay.unwrap_or_default()),
             Err(failure) if failure.kind == FailureKind::Denied => Some(Duration::ZERO),

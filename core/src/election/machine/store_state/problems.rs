@@ -118,7 +118,7 @@ impl StoreProblems {
         self.enable_all();
     }
 
-    /// Clears the problems that were recorded without a session, because they may be out of date.
+    /// Clears earlier store errors when a new session starts, because they may no longer apply.
     pub(crate) fn begin_session(&mut self) {
         self.current.clear();
         self.disabled.remove(&Feature::Candidates);

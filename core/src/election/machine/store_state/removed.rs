@@ -39,14 +39,13 @@ pub fn removed_addresses(machine: &Machine) -> Option<&[IpAddr]> {
     (!core.lacks_tombstones()).then_some(core.group.tombstones().addresses())
 }
 
-/// Which of the VIPs in this host's config file an operator has removed from the group. The store
-/// has a marker key (a tombstone) for each removed VIP, and this is the result of the latest read
-/// of those keys.
+/// The VIPs that are still in this host's config file, although an operator has removed them from
+/// the group. Each removal is recorded in the store as a tombstone key.
 #[derive(Debug, Default)]
 pub(crate) struct Tombstones {
     is_read: bool,
     addresses: Vec<IpAddr>,
-    /// Set if all of this host's VIPs have tombstones.
+    /// Bars this host from leading if every VIP in its config file has been removed from the group.
     blocker: Option<Blocker>,
 }
 

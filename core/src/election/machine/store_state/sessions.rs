@@ -65,8 +65,8 @@ impl OwnSessions {
         self.is_lacking = true;
     }
 
-    /// Called when this host gets a new session. Returns whether the host was without one for
-    /// longer than usual, because a store request had failed or the VIP could not be removed.
+    /// Records that this host has a session again. Returns whether getting it was delayed by a
+    /// store error or by a failure to remove the VIP.
     pub(crate) fn end_lack(&mut self) -> bool {
         core::mem::take(&mut self.is_lacking)
     }
@@ -93,9 +93,8 @@ impl OwnSessions {
         mut entries: impl Iterator<Item = &'a Candidate>,
     ) -> Option<SessionId> {
         let ours = params.options.first_contact?;
-        // Look for a session left by the previous process only once, and only if that process saved
-        // no session on disk. A saved session must not be destroyed here, because other groups of
-        // this process may have taken it over.
+        // Search only once, and not at all if the previous process saved its session to disk. Other
+        // groups in this process may be reusing a saved session, so it must not be destroyed.
         if core::mem::replace(&mut self.has_searched, true)
             || params.previous_session != PreviousSession::Nothing
             || !params.lease_params.keeps(Rule::PredecessorIsEnded)

@@ -75,11 +75,11 @@ impl Standby {
         }
     }
 
-    /// Temporarily stops extending the lease of a leader that wants to step down but still holds
-    /// the lock, provided that another host could lead.
+    /// Temporarily stops extending the lease of a leader that is trying to step down, provided that
+    /// another host could lead.
     ///
-    /// This covers a leader whose requests reach the store, but that gets no responses. Its session
-    /// keeps being renewed, yet it cannot hand over, so it would otherwise lead indefinitely.
+    /// A leader that gets no responses from the store cannot hand over, and could otherwise lead
+    /// indefinitely.
     pub(crate) fn suspend_holder(
         &self,
         core: &mut MachineContext,

@@ -50,9 +50,9 @@ impl Standby {
             }
     }
 
-    /// Returns the end of the extra-long wait for a free lock, if it applies. It applies if other
-    /// hosts may still be extending the last leader's lease, and this host, not being one of those
-    /// voters, cannot tell when they stop.
+    /// Returns until when this host must leave a free lock alone because it was not one of the last
+    /// leader's voters. Those peers may still be extending that leader's lease without this host's
+    /// knowledge. Returns `None` if that does not apply.
     fn unlisted_until(&self, core: &MachineContext) -> Option<Timestamp> {
         let by_list = match &self.view {
             View::Known(LockState::Abandoned { list, .. }) => {

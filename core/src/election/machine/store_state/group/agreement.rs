@@ -39,12 +39,12 @@ impl Group {
         theirs.is_some_and(|theirs| differ(theirs, &params.options.vips))
     }
 
-    /// Returns whether this host's configured VIPs seem to be the wrong ones, so that another
-    /// candidate should lead instead. The rule depends on whether a previous leader is known:
+    /// Returns whether this host seems to be configured with the wrong VIPs, and so should let
+    /// another candidate lead.
     ///
-    /// - If so, this host must share no VIP with that leader, while another candidate does.
-    /// - If not, this host must share no VIP with any candidate, while two other candidates agree
-    ///   with each other.
+    /// That is the case if it shares no VIP with the last leader, but another candidate does. If no
+    /// leader is known, it is the case if two other candidates agree and this host shares no VIP
+    /// with any candidate.
     pub(crate) fn is_outvoted(&self, params: &Params) -> bool {
         let agreeing = |vips: &[IpAddr]| {
             self.others_vips(params)

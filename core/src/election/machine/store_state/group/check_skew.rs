@@ -54,12 +54,12 @@ enum Check {
 }
 
 impl CheckSkew {
-    /// Records the entry of the current leader, which must be another host.
+    /// Records whether the current leader's health check is failing. `leader` must be another host.
     pub(crate) const fn record_leader(&mut self, leader: &Candidate) {
         self.was_previous_leader_failing = is_demoted(leader.priority);
     }
 
-    /// Records the entries that a read of the group has shown, including this host's.
+    /// Records whose health checks are failing, and since when. `candidates` includes this host.
     pub(crate) fn record_candidates(&mut self, now: Timestamp, candidates: &[Candidate]) {
         let mut failing = 0;
         for candidate in candidates {
