@@ -60,9 +60,8 @@ pub(crate) struct OldHolder {
     found: Option<Occupant>,
 }
 
-/// Whether this host may take the lock, as far as the probe for another host with the VIP is
-/// concerned. Either a probe has found none (`Given`), one must be sent first (`ProbeAt`), or its
-/// result is outstanding (`Awaited`).
+/// The status of the probe that must find the VIP unused before this host takes the lock: it has
+/// passed (`Given`), has yet to be sent (`ProbeAt`), or is in flight (`Awaited`).
 pub(crate) enum Clearance {
     Given,
     ProbeAt(Timestamp),
@@ -77,10 +76,10 @@ impl OldHolder {
         }
     }
 
-    /// Records that a heartbeat has arrived from the host that the store shows as leader.
+    /// Records a heartbeat from the host that the store shows as leader.
     ///
-    /// The store's data is therefore live, and not an old copy. From now on, this process trusts
-    /// the store about which hosts belong to the group.
+    /// That leader is really running, so the store's data is not just an old backup. From now on,
+    /// this process trusts the store about which hosts belong to the group.
     pub(crate) const fn hear_leader(&mut self) {
         self.knows_group = true;
     }
@@ -90,8 +89,8 @@ impl OldHolder {
         self.forget_answers();
     }
 
-    /// Stops ignoring machines outside the group when probing the VIP. Afterwards, any machine that
-    /// answers for the VIP keeps this host from leading, as it does right after startup.
+    /// Makes a probe reply from any machine keep this host from leading, even if the machine is not
+    /// in the group. This is also the behaviour right after startup.
     pub(crate) const fn include_unknown_hosts(&mut self) {
         self.knows_group = false;
         self.forget_answers();
@@ -118,8 +117,8 @@ impl OldHolder {
 
     /// Returns the machine that keeps this host from leading by still answering for the VIP.
     ///
-    /// Returns `None` if the last probe is older than `longest_wait`. A host that is blocked by a
-    /// reply keeps probing, so this host must be waiting for something else.
+    /// Returns `None` if the last probe is older than `longest_wait`, because a host that is really
+    /// blocked keeps probing.
     pub(crate) fn blocking_holder(
         &self,
         now: Timestamp,
@@ -150,10 +149,8 @@ impl OldHolder {
         state: &LockState,
         slowest_failover: Duration,
     ) {
-        // Check whether the store's data is live, as opposed to an old copy such as a restored
-        // backup. Heartbeats normally show that, but may be blocked. A lock that stays held for a
-        // long time shows it too: in a copy, no daemon renews the holder's session, so the session
-        // would have expired.
+        // A lock that stays held for this long shows that the store's data is current, even if
+        // heartbeats are blocked. In a restored backup, nothing would renew the holder's session.
         let has_lived = self.is_held_longer_than(now, slowest_failover);
         self.is_forced |= matches!(state, LockState::Abandoned { value, .. } if value == FORCED);
         self.knows_group |= has_lived && self.found.is_none() || self.is_forced;
@@ -166,7 +163,8 @@ impl OldHolder {
         }
     }
 
-    /// Discards unanswered probes that are too old to act on, as after a pause of this process.
+    /// Forgets that the VIP was found unused if the last probe is too old, for example because this
+    /// process was paused.
     pub(crate) fn forget_old_silence(&mut self, now: Timestamp, longest_wait: Duration) {
         let interval = longest_wait / REPEATS;
 
@@ -176,10 +174,8 @@ impl OldHolder {
         }
     }
 
-    /// Decides whether this host may send a request at `at` that would make it the leader. It may
-    /// if probes of the VIP have gone unanswered for the duration `needed`.
-    ///
-    /// Otherwise the result says when to probe next, or that a probe is still in flight.
+    /// Returns whether probes allow this host to take the lock at `at`, and otherwise when to probe
+    /// next. They allow it once no machine has answered for the VIP for the duration `needed`.
     pub(crate) fn clearance(&self, at: Timestamp, needed: Duration) -> Clearance {
         let last_at = at.before(HOLDER_ANSWER_TIME);
         let enough_at = self.silent_since.map(|since| last_at.max(since + needed));
@@ -226,8 +222,8 @@ impl OldHolder {
         self.hosts.clone().into()
     }
 
-    /// Returns whether a new probe is needed to show that no other machine has the VIP. None is
-    /// needed while a probe is in flight, or if a recent probe got no reply.
+    /// Returns whether the VIP must be probed again. Returns `false` if a probe is in flight, or a
+    /// recent one got no reply.
     pub(crate) const fn lacks_silence(&self) -> bool {
         self.in_flight_since.is_none() && (!self.is_recent || self.silent_since.is_none())
     }
@@ -235,8 +231,8 @@ impl OldHolder {
     /// Starts a probe for another machine that has the VIP, and returns the action that sends it.
     /// `here` is this host's IP address.
     ///
-    /// Once the group's hosts are known, normally only their replies are reported. With
-    /// `counts_all`, a reply from any machine is.
+    /// Once the group's hosts are known, replies from other machines are ignored, unless
+    /// `counts_all` is set.
     pub(crate) fn start_probe(
         &mut self,
         now: Timestamp,
@@ -244,8 +240,8 @@ impl OldHolder {
         counts_all: bool,
     ) -> Action {
         self.in_flight_since = Some(now);
-        // If heartbeats are off, no host publishes its IP address, so the group's hosts cannot be
-        // told from other machines.
+        // Filtering replies by sender needs the other hosts' IP addresses, which they publish only
+        // if heartbeats are enabled.
         let knows_others = self.knows_group && self.hosts.iter().any(|host| Some(*host) != here);
         Action::ProbeForHolder {
             hosts: (!counts_all && (knows_others || self.is_forced)).then(|| self.hosts()),

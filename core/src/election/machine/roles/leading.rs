@@ -56,9 +56,8 @@ pub(crate) struct Leading {
     /// The request that rewrites the trigger key after another program has overwritten it, or after
     /// a planned move was refused.
     restore: Option<Attempt>,
-    /// The last switchover request that this leader has rejected, identified by its index, and the
-    /// attempt to delete its key from the store. The attempt becomes `None` once the store has
-    /// responded.
+    /// The index of the last rejected switchover request, and the progress of deleting it from the
+    /// store (`None` once the store has responded).
     dropping: Option<(u64, Option<Attempt>)>,
     pub(crate) moves: PlannedMoves,
 }
@@ -87,17 +86,15 @@ impl Leading {
         into: &mut Vec<(Timestamp, DeadlineReason)>,
     ) {
         let challenged_at = self.challengers(core, own).map(|(_, at)| at).min();
-        // Set no handover timer while this leader's health check fails (`health-mode: prefer`).
-        // Such a leader already looks for a healthier successor after every read of the lock and
-        // every heartbeat.
+        // An unhealthy leader (`health-mode: prefer`) needs no timer for handing over: it looks for
+        // a successor after every read of the lock and every heartbeat.
         let challenged_at =
             challenged_at.filter(|_| !core.departure.wants_permit() && !core.health.is_failing());
         let is_moving = self.moves.is_pending() || self.moves.is_drain_paused();
         let challenged_at = challenged_at.filter(|_| !is_moving);
         into.extend(self.moves.deadline());
-        // Schedule the handover to a better candidate no earlier than the next heartbeat. While the
-        // store is unreachable, the leader cannot hand over, and an overdue deadline would fire in
-        // a busy loop.
+        // A handover cannot happen while the store is unreachable, so its deadline may be long
+        // past. Postpone it to the next heartbeat, or the timer would fire in a busy loop.
         let (beat_at, _) = core
             .beat_deadline()
             .unwrap_or((Timestamp::ZERO, DeadlineReason::Heartbeat));
@@ -161,9 +158,8 @@ impl Leading {
             true => often.max(lease_params.relaxed_interval()),
             false => often,
         };
-        // Choose the read's timeout. Normally, a slow response is useless, because the lease that
-        // it gives has nearly expired. But while peers extend the lease, even a slow response
-        // helps: they may do so only for a limited time after the last successful read.
+        // A slow response is normally useless, because the lease counts from the request. But wait
+        // longer while peers extend the lease: any successful read lets them continue.
         let counts = match vouched_at {
             Some(_) => CALL_TIMEOUT,
             None => core.vip.longest_answer(&lease_params),
@@ -183,9 +179,8 @@ impl Leading {
         let is_late = now >= self.tenure.confirmed_at() + lease_params.confirm_interval() * 2;
         core.heartbeats
             .rely_on_voters(now, is_late, &core.params.pacing);
-        // Do not write a new voter list while `restore`, the rewrite of the trigger key, is
-        // pending. Both requests set the key's flags. If the store applied the rewrite second, it
-        // would erase the new list's number from the flags.
+        // Write no new voter list while the lock's key is being repaired. The repair overwrites the
+        // key's flags, and could erase their reference to the new list.
         if self.restore.is_none() && !self.is_confirmation_old(now) {
             let (rng, outbox) = (&mut core.rng, &mut core.outbox);
             core.voter_support
@@ -229,8 +224,7 @@ impl Leading {
         state.is_leaving() && !self.moves.is_pending() && core.keeps(Rule::VacatedKeyIsRestored)
     }
 
-    /// Requests a confirmation now, or right after the one in flight, so that its result is newer
-    /// than this call.
+    /// Schedules a fresh read of the lock: now, or as soon as the read in flight completes.
     fn confirm_again(&mut self, now: Timestamp) {
         if self.confirm.is_in_flight() {
             self.again = true;
@@ -274,8 +268,8 @@ impl Leading {
         }
         self.restore.as_ref()?.answered_by(op)?;
         core.problems.record(StoreOperation::Locking, &result);
-        // Schedule a retry, which the next confirmation cancels if it shows that the rewrite has
-        // worked.
+        // Assume that the repair of the lock's key needs a retry. The next read of the lock cancels
+        // the retry if the key is correct.
         self.restore = Some(Attempt::Due(now + RETRY_PAUSE));
         None
     }
@@ -301,8 +295,8 @@ impl Leading {
                 return None;
             }
             core.liveness.record_sign_of_life();
-            // Retry a request that timed out at once, because its interval has already passed.
-            // Retry one that failed quickly after a fraction of the interval.
+            // Back off briefly, so that a request that fails immediately is not retried in a tight
+            // loop.
             let retry = now + jitter(interval / 4, &mut core.rng);
             self.confirm
                 .schedule_next(sent, retry.max(sent.issued_at + interval / 2));
@@ -322,9 +316,9 @@ impl Leading {
         } = state
             && by == own
         {
-            // The lock refers to a list of voters that this process did not write: the store has
-            // applied a delayed write of the previous process. That list may let other hosts take
-            // over after a lock-delay that is shorter than our lease, so give up the lease.
+            // A delayed write of the previous daemon process has activated its voter list. That
+            // list may state a shorter lock-delay, so other hosts could take over during our lease.
+            // Give up the lease.
             if core
                 .voter_support
                 .is_foreign_list(*list, &core.params.lease_params)
@@ -360,9 +354,8 @@ impl Leading {
             return Some(Next::Seen(read.index));
         }
         let step_down = step_down_reason(state);
-        // Add the loss of the lock to the key's history. If the store is later restored to a
-        // snapshot in which this host still held the lock, the history reveals that this state is
-        // old.
+        // Remember that we have lost the lock, so that a restored snapshot in which we still hold
+        // it is recognized as old.
         core.record_confirmation(now, sent.issued_at, Some(own), &read);
         Some(Next::StandBy(
             Standby::seeing(core, now, read.state),
@@ -394,19 +387,19 @@ impl Leading {
         now >= self.tenure.confirmed_at() + self.tenure.lease().params().relaxed_interval() * 2
     }
 
-    /// Returns the deadline for the voters' next replies. `at` is the send time of the last
-    /// heartbeat that they have all answered. If they have not all answered a newer one by the
-    /// deadline, the leader stops relying on them to extend its lease.
+    /// Returns when the leader stops relying on its peers to extend the lease, unless they all
+    /// answer another heartbeat. `at` is the send time of the last heartbeat that they all
+    /// answered.
     fn missed_at(&self, core: &MachineContext, at: Timestamp) -> Timestamp {
         let interval = self.tenure.lease().params().confirm_interval();
         at.max(self.tenure.confirmed_at()) + interval.max(core.params.voter_timeout())
     }
 
     /// Records a consistent read which shows that our session holds the lock, and schedules the
-    /// next read. The read extends the lease only if `gives_lease` is set.
+    /// next read.
     ///
-    /// Peers may extend the lease only for a limited time after the last successful read. This read
-    /// restarts that time, whatever the value of `gives_lease`.
+    /// The read extends the lease only if `gives_lease` is set. Either way, it restarts the time
+    /// limit on how long peers may extend the lease without the store.
     fn extend_lease(
         &mut self,
         core: &MachineContext,
