@@ -175,7 +175,10 @@ enum Effect {
     More,
 }
 
-/// The semaphore permit that a group needs before it gives up its lock.
+/// A group's request for a semaphore permit, which it needs before it gives up its lock.
+///
+/// The semaphore limits concurrent handovers to what the store can process at once. A group keeps
+/// its VIP while it waits, so each VIP is down only during its own handover.
 enum HandoverPermit {
     /// The permit has been requested. Keeping the future preserves the group's place in the queue
     /// while other events are handled.
@@ -409,11 +412,12 @@ impl<S: Store, C: Clock, M: SessionRecorder, O: Peers> Driver<S, C, M, O> {
         self.send_store_notice(now);
     }
 
-    /// Tells the other hosts when this host leads but cannot reach the store. The notice is sent as
-    /// a `ProbeReport` datagram.
+    /// Tells the other hosts when this host leads but cannot reach the store. The notice reuses the
+    /// datagram type `ProbeReport`.
     ///
-    /// A process with more than 100 groups never sends it. A store outage affects all groups at
-    /// once, so the notices could wake thousands of groups on the other hosts.
+    /// A process with more than 100 groups does not use that type at all, and so sends no notices.
+    /// A store outage affects all groups at once, so they could wake thousands of groups on the
+    /// other hosts.
     fn send_store_notice(&mut self, now: Timestamp) {
         if now >= self.store_notice_due
             && !self.pacing.has_worker_threads
@@ -509,9 +513,10 @@ impl<S: Store, C: Clock, M: SessionRecorder, O: Peers> Driver<S, C, M, O> {
             let machine = &self.machine;
             probes.record_tombstones(removed_addresses(machine), machine.new_addresses());
         }
-        // Publish the desired VIP state only after running the state machine's actions. One of them
-        // may send a heartbeat, which should not have to wait for the VIP's lifetime to be
-        // refreshed.
+        // Publish the desired VIP state only after running the state machine's actions, which may
+        // send a heartbeat. Publishing can refresh the VIP's lifetime in the kernel, and a
+        // heartbeat must precede each refresh: the standbys calculate from the last heartbeat when
+        // a dead leader's VIP expires.
         if let (Some(link), Some(desired)) = (&self.link, self.machine.desired_vip_state()) {
             link.desired_tx.send_if_modified(|last| {
                 let is_new = *last != desired;

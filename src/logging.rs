@@ -73,8 +73,10 @@ impl Logging {
     }
 }
 
-/// Sets up logging, either to the systemd journal or to standard output. On standard output, each
-/// line is plain text or a JSON object.
+/// Sets up logging, either to the systemd journal or to standard output.
+///
+/// Standard output has three formats: plain text, one JSON object per line, and the format of
+/// vip-elector's earlier Go implementation.
 ///
 /// # Errors
 ///

@@ -374,8 +374,10 @@ impl<S: Admin> Operator<'_, S> {
         }
     }
 
-    /// Returns the group's view if the configuration has exactly one group. Commands use different
-    /// store keys and messages in that case.
+    /// Returns the state of the only group, or `None` if there are several.
+    ///
+    /// Commands treat a single group differently. For example, `drain` then writes a key for that
+    /// group instead of one for the whole host, and its messages name the group.
     fn single_view<'v>(&self, views: &'v [GroupView]) -> Option<&'v GroupView> {
         views.first().filter(|_| self.groups.len() == 1)
     }

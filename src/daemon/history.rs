@@ -1,5 +1,8 @@
-//! Applier: writes this host's leader changes to the history in the store once they have settled,
-//! logs them, and reads the history for the status page.
+//! Applier: maintains the history of leader changes that is kept in the store.
+//!
+//! When this host becomes leader or steps down, the change is written once no further change has
+//! occurred for a short time. This module also logs each takeover with its cause, and reads the
+//! history for the status page.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};

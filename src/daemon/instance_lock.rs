@@ -38,15 +38,16 @@ use self::names::{RANGE_SIZE, range_start};
 use crate::config::{Config, Group, MANY_GROUPS, Vip};
 use crate::runtime::{RuntimeDirectory, lock};
 
-/// The pause after each connection to the socket through which other processes identify this one.
+/// How long to sleep after each `accept` on this daemon's Unix socket `vip-elector/N`. Other
+/// processes connect to that socket to find out who holds a file lock. The sleep keeps a flood of
+/// connections, or a failing `accept`, from using up the CPU.
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// The maximum number of file locks that a process takes to detect conflicting daemons on this
-/// host. The kernel keeps such locks in a linear list, so the process takes no more beyond this
-/// number.
+/// The maximum number of file locks that a daemon takes to detect conflicting daemons on this host.
+/// Further locks are skipped, because the kernel keeps them all in a linear list.
 ///
-/// It allows two locks per group at the recommended maximum of groups, and one for the
-/// configuration directory.
+/// The limit is enough for `MANY_GROUPS` groups, the recommended maximum, with two locks each: one
+/// for the election and one for a VIP. One more lock is for the configuration directory.
 const MAX_LOCKS: usize = 2 * MANY_GROUPS + 1;
 
 /// This process's locks against other vip-elector processes on the host, and the Unix socket

@@ -1,8 +1,10 @@
-//! Applier: tests the network links from this machine's etcd member to the other members.
+//! Applier: tests whether this machine's etcd member can reach each of the other members.
 //!
-//! Raft followers exchange nothing until they lose their leader, so successful commits do not show
-//! that the link between two followers works. etcd's own counters differ between minor versions, so
-//! this module relies only on port probes and the kernel's TCP state.
+//! A working cluster does not prove that. Raft followers talk to each other only after they lose
+//! their leader, so commits succeed even if the link between two followers is broken.
+//!
+//! The test uses only port probes and the kernel's TCP state, because etcd's own counters differ
+//! between minor versions.
 
 use std::net::{IpAddr, SocketAddr};
 

@@ -1,5 +1,5 @@
-//! Applier: periodically checks this host's connectivity on the VIPs' network, for the verdict
-//! (whether a failover would work).
+//! Applier: periodically checks that this host can reach other machines on the VIPs' network. The
+//! results help to assess whether a failover would work.
 
 mod firewall;
 

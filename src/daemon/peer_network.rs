@@ -274,11 +274,12 @@ impl OwnContact {
         true
     }
 
-    /// Returns the destinations to look up in the routing table to find this host's own IP address,
-    /// which is the source address of such a route.
+    /// Returns the destinations to look up in the routing table to find this host's own IP address.
+    /// The source address of such a route is what this host publishes to its peers.
     ///
-    /// They are the store's addresses. A witness (a host that never leads) adds the VIPs, because
-    /// it may have only a local Consul agent and no default route.
+    /// The destinations are the store's addresses. A witness (a host that never leads) adds the
+    /// VIPs: it may have only a local Consul agent and no default route, but it always has a route
+    /// to the hosts that hold the VIP.
     fn towards(&self) -> Vec<IpAddr> {
         let mut towards = self.store_addresses.clone();
         if self.is_witness {
@@ -463,8 +464,9 @@ impl Peers for GroupPeers {
 
     fn follow_address(&mut self, leader: Option<&SessionId>) {
         if let Some(answers) = &self.answers {
-            // While the leader is known, the standbys take turns probing the VIP. A witness (a host
-            // that never leads) gets no turn, so it probes only while the leader is unknown.
+            // A witness (a host that never leads) probes the VIP only while the leader is unknown.
+            // While the leader is known, the standbys take turns probing. A witness gets no turn,
+            // and its result would be ignored.
             let is_probed =
                 |leader: &&SessionId| !self.own.is_witness || leader.as_str() == UNKNOWN_LEADER;
             answers.follow(leader.filter(is_probed));

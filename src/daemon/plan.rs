@@ -99,8 +99,9 @@ impl GroupPlan {
         [usual].into_iter().chain(longer).collect()
     }
 
-    /// Recomputes the plan with a different TTL and lock-delay. `group` must be one of the settings
-    /// variants returned by [`possible_times`](Self::possible_times).
+    /// Recomputes the plan with a different TTL and lock-delay, such as those that the previous
+    /// daemon process used. `group` supplies them, and must be one of the values returned by
+    /// [`possible_times`](Self::possible_times).
     pub(super) fn with_times(self, host: Host<'_>, group: Arc<Group>) -> Self {
         Self::decide(host, self.pacing, self.configured, group)
     }
@@ -140,9 +141,11 @@ impl GroupPlan {
             true => lease_params(config, &group),
             false => unfenced_lease_params(config, &group),
         };
-        // With hundreds of groups, do without the nftables fence if the kernel's expiry of the VIP
-        // already prevents a split brain. With the fence, each VIP of a mass failover would wait
-        // for its own nftables update.
+        // Decide whether to use the fence, our nftables rules that block a VIP when its lease ends.
+        //
+        // With hundreds of groups, the fence slows down a mass failover, because each VIP waits for
+        // its own nftables update. So such a process goes without it, provided that the kernel's
+        // expiry of the VIP is enough to prevent a split brain.
         let wants_fence = pacing.allows_short_lease || !usual.kernel_suffices();
         let lease_params = match (
             host.has_fence && wants_fence,
@@ -201,9 +204,9 @@ fn addresses_id(group: &Group) -> Option<AddressesId> {
 
 /// Returns a text fingerprint of the settings that a session is created with.
 ///
-/// A restarted daemon resumes its old session, and so keeps the VIP, only if the fingerprint is
-/// unchanged. The format must therefore stay the same in every release, byte for byte, or an
-/// upgrade causes a failover.
+/// A restarted daemon resumes its old session only if the fingerprint is unchanged. If it differs,
+/// the old session's VIP is removed, or expires, within the old lock-delay. The format must
+/// therefore stay the same in every release, byte for byte, or an upgrade causes a failover.
 pub(super) fn session_settings(config: &Config, group: &Group) -> String {
     let Session {
         ttl,

@@ -202,8 +202,9 @@ impl Probes for GroupProbes {
         let Some(answers) = &self.answers else { return };
         let mut report = LeaderReport::default();
         if snapshot.status.holder.is_none() {
-            // A standby briefly does not know the leader whenever it rereads the lock. Keep the
-            // probe results for the previous leader as long as the probes still target its session.
+            // A standby briefly does not know the leader whenever it rereads the lock. The probes
+            // then still target the previous leader, so keep what that leader has reported, such as
+            // its MAC addresses.
             if lock(answers).leader().map(SessionId::as_str) != Some(UNKNOWN_LEADER) {
                 return;
             }

@@ -1,8 +1,10 @@
-//! Applier: applies a new configuration while the elections run, either completely or not at all.
+//! Applier: reloads the configuration without stopping the elections. A new configuration is
+//! applied either completely or not at all.
 //!
 //! A reload can change the groups, the store's endpoints and credentials, the health checks, the
-//! hooks, `spread`, the status listen address, the level of detail of the metrics, and the log
-//! format and level. An unchanged group keeps its session, lock and VIPs.
+//! hooks, the `spread` option (which balances the groups across the hosts), the status listen
+//! address, the level of detail of the metrics, and the log format and level. An unchanged group
+//! keeps its session, lock and VIPs.
 
 use std::net::SocketAddr;
 use std::sync::Arc;

@@ -33,11 +33,12 @@ const MAX_STOP_TIMEOUT: Duration = Duration::from_secs(20);
 const EXTENSION: Duration = Duration::from_secs(30);
 const EXTENSION_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Stops all groups in two steps: first those in which this host is not the leader (`others`), then
-/// those that it leads (`leaders`). The leaders keep their VIPs during the first step.
+/// Stops the groups that this host does not lead (`others`), and then those that it leads
+/// (`leaders`). The host keeps its VIPs until the second step.
 ///
-/// The order matters if hosts A and B stop together, because B must not hand a lock to A. Since A
-/// first withdraws as a candidate from the groups that B leads, the store rejects such a handover.
+/// The order matters if hosts A and B shut down together: B must not hand a lock to A, which is
+/// about to exit. In the first step, A withdraws as a candidate from the groups that B leads. From
+/// then on, the store rejects a handover to A.
 pub(super) async fn in_order<G>(
     leaders: &[watch::Sender<Option<G>>],
     others: &[watch::Sender<Option<G>>],
@@ -72,9 +73,12 @@ pub(super) struct Stop {
 }
 
 impl Stop {
-    /// Starts the timeout for stopping `groups` groups. Each may wait up to `removal_time` for
-    /// vip-manager to remove its VIP. Up to two hooks may still have to run after the last group
-    /// has ended.
+    /// Starts the shutdown timeout for a process with `groups` groups.
+    ///
+    /// `removal_time` is added to the timeout, because a group may wait that long for vip-manager
+    /// to remove its VIP. `hook_timeout` determines how much time to request from systemd: after
+    /// the last group has ended, up to two hook commands may still have to run, one after the
+    /// other.
     pub(super) fn of(groups: usize, hook_timeout: Duration, removal_time: Duration) -> Self {
         let more = STOP_TIMEOUT_PER_GROUP.saturating_mul(u32::try_from(groups).unwrap_or(u32::MAX));
         let now = Instant::now();

@@ -114,9 +114,11 @@ impl GroupSupervisor {
         Ok(None)
     }
 
-    /// Returns a handle for reading the group's lock from the store before the group starts.
-    /// Returns `None` if `prepare` has not succeeded, or if another process on this host might run
-    /// the same group.
+    /// Returns what the caller needs to read this group's lock from the store in advance, while the
+    /// group is still waiting to start.
+    ///
+    /// Returns `None` if the group's setup has not succeeded, or if another process on this host
+    /// might run the same group.
     pub(super) fn lock(&self) -> Option<LockToConfirm> {
         self.ownership
             .as_ref()
@@ -267,7 +269,8 @@ impl GroupSupervisor {
         }
     }
 
-    /// Computes a new plan for the group, resets its status, and creates a new runtime.
+    /// Sets the group up again after a failure or a configuration change. Recomputes its timing
+    /// parameters, resets its published status, and returns the group ready to run.
     async fn begin_again(
         &mut self,
         group: &Arc<Group>,

@@ -51,11 +51,10 @@ pub(super) fn by_group<'a>(findings: &[&'a Finding]) -> Vec<Section<'a>> {
 
 /// Sorts the findings into sections, and merges those that repeat across groups.
 ///
-/// Findings with identical text are always merged. Those that differ in wording are merged only if
-/// more than `MAX_DETAILED_GROUPS` groups have them, and the first group's text is shown.
-///
-/// If many groups share a finding, the most severe findings come first. Otherwise the original
-/// order is kept.
+/// Identical findings are always merged. Findings that differ only in the group's name and in
+/// numbers, such as the VIP, are merged if more than `MAX_DETAILED_GROUPS` groups have them. The
+/// first group's text is then shown, and the whole report is sorted with the most severe findings
+/// first. Without such a merge, the original order is kept.
 pub(super) fn summarized<'a>(findings: &[&'a Finding]) -> Vec<Section<'a>> {
     let mut shared: BTreeMap<DeduplicationKey, Vec<&'a str>> = BTreeMap::new();
     for finding in findings {

@@ -70,10 +70,12 @@ pub(super) fn leadership(key: &str, name: &str, read: &Examined) -> Leadership {
     }
 }
 
-/// Returns true if heartbeats are enabled on all hosts, but no peer answers those of the leader.
+/// Returns true if no peer answers the leader's heartbeats, although the group has other hosts and
+/// all of them are configured to answer.
 ///
-/// On the leader, the daemon reports this directly. Other hosts infer it from the lock in the
-/// store, which then refers to no list of answering peers (voters).
+/// On the leader, the daemon reports this directly. Other hosts infer it from the store: a leader
+/// lists the peers that answer (its voters), and its lock refers to that list. A lock without such
+/// a reference means that no peer answers.
 pub(super) fn are_heartbeats_unanswered(read: &Examined) -> bool {
     let (Ok(entries), Some(leader)) = (&read.entries, holder(read)) else {
         return false;
@@ -116,8 +118,9 @@ fn possible_voters(entries: &GroupRead) -> impl Iterator<Item = (&str, Option<&s
     const NO_PORT: &str = "on that host, remove --peer-watch=off; if its log reports that the UDP port is in use, free the port or change --peer-listen";
     const NO_MACHINE: &str =
         "on that host, remove --vouch=off, and check that /etc/machine-id has a valid ID";
-    // Advice for an unhealthy or drained host that cannot extend the leader's lease. It lists every
-    // possible cause, because the store does not show whether such a host runs with `--manage-vip`.
+    // Advice for a host that cannot extend the leader's lease, and that currently cannot lead
+    // either, for example because it is drained. The store does not show whether such a host runs
+    // with `--manage-vip`, so we cannot tell the cause, and list every possible one.
     const EITHER: &str =
         "that host needs --manage-vip, an id in /etc/machine-id, and no --vouch=off";
     let candidates = entries.candidates.iter().map(|host| {

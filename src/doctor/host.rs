@@ -35,8 +35,9 @@ pub(crate) struct HostFacts {
     pub sees_processes: bool,
     /// Running programs, such as keepalived, that could manage the same VIP.
     pub competitors: Vec<Process>,
-    /// The UDP address for heartbeats, as `(address, port is in use)`. The second value is `None`
-    /// if it could not be determined. The field is `None` if heartbeats are disabled.
+    /// The UDP address for heartbeats, and whether its port is in use. `None` if heartbeats are
+    /// disabled. `Some((address, None))` means that we could not find out whether the port is in
+    /// use.
     pub heartbeats: Option<(SocketAddr, Option<bool>)>,
     /// Whether the running daemon owns the heartbeat port; `None` if that cannot be determined.
     pub daemon_has_port: Option<bool>,

@@ -6,9 +6,10 @@ use super::report::{Findings, Level, Subject};
 use crate::private_etcd::{Effect, EtcdProblem};
 use crate::status::verdict::{Reason, Verdict};
 
-/// Returns a copy of `verdict`, the assessment of whether a failover would work, without the
-/// entries that `problems` already explain. `problems` are the faults of this machine's etcd
-/// server.
+/// Returns a copy of `verdict` without the issues that are caused by `problems`, the faults of this
+/// machine's etcd server. `doctor` reports those faults separately.
+///
+/// `verdict` is a group's assessment of whether a failover would work.
 pub(super) fn without_explained(verdict: &Verdict, problems: &[EtcdProblem]) -> Verdict {
     let mut rest = verdict.clone();
     rest.explain_by(problems, false);

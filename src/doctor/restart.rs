@@ -19,8 +19,11 @@ const ACCESS: [Subject; 7] = [
     Subject::Leader,
 ];
 
-/// Returns whether the daemon may be restarted. If not, reduces `findings` to the problems that
-/// block the restart.
+/// Returns whether the daemon may be restarted. If `findings` contains problems that block the
+/// restart, it is reduced to just those.
+///
+/// A restart for renewed credentials is also refused if no finding shows a successful read from the
+/// store.
 pub(crate) fn evaluate(restart: Restart, findings: &mut Vec<Finding>) -> bool {
     // Ignore the findings on whether a failover would work. They describe the running process,
     // whose problems the restart is meant to fix.

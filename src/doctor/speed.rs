@@ -15,8 +15,8 @@ const MAX_CALL_TIMEOUT: Duration = Duration::from_secs(2);
 /// Returns how long the store may take to confirm that the leader holds the lock, before the
 /// leader's lease runs out.
 ///
-/// The limit that applies with the nftables fence is halved, because a new leader's lease must last
-/// for two consecutive requests.
+/// A host that can block its VIP with nftables tolerates slower responses. Only half of that longer
+/// time counts here, because a new leader's lease must last for two consecutive requests.
 pub(super) fn max_response_time(params: &LeaseParams) -> Duration {
     params
         .longest_answer()

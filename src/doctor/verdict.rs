@@ -42,8 +42,8 @@ pub(crate) fn add(reason: &Reason, store: StoreKind, findings: &mut Findings) {
         Kind::StoreTrouble,
         Kind::Route,
     ];
-    // `doctor` always rates these conditions as problems, even if it cannot tell whether clients
-    // are affected.
+    // If `doctor` cannot tell whether clients are affected, it normally reports the level
+    // "unknown". These conditions are serious enough to be reported as problems instead.
     const URGENT: &[Kind] = &[Kind::StoreTrouble, Kind::NoLeader, Kind::TwoHolders];
     let (about, what) = (
         subject(reason, store),

@@ -67,12 +67,14 @@ pub trait Probes: Send {
     fn probe(&self, addresses: &[IpAddr], is_urgent: bool) -> BoxFuture<'static, Vec<ProbeReply>>;
 
     /// Performs [`Action::ProbeForHolder`]: checks before a takeover whether another machine still
-    /// answers for the VIP.
+    /// answers for one of the VIPs.
     ///
-    /// `met` lists the IP addresses of the group's known hosts. A machine that is not among them
-    /// and has only some of the VIPs is an address conflict rather than an old leader, so it does
-    /// not block the takeover. If `met` is `None`, no such exception is made. See
-    /// [`Machine::hosts_if_duplicates`].
+    /// - `hosts` limits the check to the machines with these IP addresses. With `None`, a reply
+    ///   from any machine counts.
+    /// - `met` lists the IP addresses of all known hosts of the group. If it is set, a machine
+    ///   outside that list that has only some of the VIPs does not block the takeover: it is an
+    ///   address conflict, not an old leader. See [`Machine::hosts_if_duplicates`].
+    /// - `last` is the machine that replied to the previous probe.
     fn old_holder(
         &self,
         hosts: Option<Vec<IpAddr>>,
@@ -80,8 +82,11 @@ pub trait Probes: Send {
         last: Option<Occupant>,
     ) -> BoxFuture<'static, Event>;
 
-    /// Performs [`Action::CheckAddress`]: checks whether a VIP that vip-manager manages is still on
-    /// this host. Returns the fields of [`Event::AddressChecked`].
+    /// Performs [`Action::CheckAddress`]: checks whether vip-manager still has the VIP on this
+    /// host.
+    ///
+    /// Returns the two fields of [`Event::AddressChecked`]: how long vip-manager may need to remove
+    /// the VIP (`None` if it is gone), and whether the VIP was actually seen here.
     fn check_local_vip(&self) -> (Option<Duration>, bool);
 
     /// Subscribes to other machines' ARP or NDP claims to the group's VIPs. While the receiver

@@ -27,10 +27,12 @@ const PAUSE: Duration = Duration::from_millis(200);
 const COUNTDOWN_BEGINS: Duration = Duration::from_secs(5);
 const COUNTDOWN_STEP: Duration = Duration::from_secs(60);
 
-/// Periodically logs how much longer this host must wait before it may replace a vanished leader.
+/// Periodically logs how much longer this host must wait before it may replace a leader that has
+/// vanished.
 ///
-/// A leader can keep the VIP without the store while certain peers (its voters) extend its lease. A
-/// host that is not one of them must wait until any such extension has run out.
+/// Such a leader may still have the VIP, because selected peers (its voters) can extend its lease
+/// without the store. If this host is not a voter, it must wait until any such extension has run
+/// out.
 #[derive(Debug, Default)]
 pub(super) struct Countdown {
     next: Option<Timestamp>,

@@ -63,9 +63,11 @@ struct Driver {
     last_cluster: Option<Arc<Cluster>>,
     last_fence: bool,
     replicas: Replicas,
-    /// Whether every host that may have the VIP is known to be on Patroni's member list. It becomes
-    /// true once this process sees a cluster state in which this host is a member and another
-    /// member is the leader.
+    /// Whether this process knows which machines may have the VIP, namely Patroni's members. If so,
+    /// it ignores other machines that answer pings for the primary's VIP.
+    ///
+    /// Becomes true once the process finds this host on Patroni's member list while another member
+    /// is the leader.
     knows_members: bool,
 }
 
@@ -258,10 +260,12 @@ impl Driver {
         {
             self.requests
                 .push(refreshing.map(|_| (Event::DeadlineReached, None)).boxed());
-            // This VIP belongs on one of the PostgreSQL replicas. If two replicas' daemons cannot
-            // reach each other, both may have added it. So while this host has the VIP, probe for a
-            // duplicate, and give the VIP up if one replies. This branch runs when a member with an
-            // earlier name is unreachable, so at least one of the two daemons gets here.
+            // Check for a duplicate of a replica VIP. If the daemons of two PostgreSQL replicas
+            // cannot reach each other, both may have added it. So while this host has the VIP,
+            // probe for it, and give it up if another machine replies.
+            //
+            // We get here only if we cannot reach a member whose name sorts before ours. For
+            // example, if `db1` and `db2` lose contact, `db2` runs this check.
             if matches!(self.machine.position(now), Position::Holding { .. }) {
                 let probing = Arc::clone(network)
                     .is_taken(None)

@@ -17,8 +17,12 @@ use crate::status::snapshot::{About, Snapshot};
 
 const HOOK: &str = include_str!("hetzner.sh");
 
-/// Exit codes of `hetzner.sh`. `ELSEWHERE`: the IP is routed to another server. `NOT_RECORDED`: the
-/// script cannot record a rejected login, and so might repeat it.
+/// Exit codes of `hetzner.sh`.
+///
+/// - `ELSEWHERE`: the IP is routed to another server.
+/// - `NOT_RECORDED`: Hetzner rejected the login, and the script could not save that fact to disk.
+///   Its next run would try the same login again, and three rejected logins make Hetzner block this
+///   host for ten minutes.
 const ELSEWHERE: i32 = 10;
 const NOT_RECORDED: i32 = 11;
 

@@ -74,8 +74,8 @@ impl Memory {
         record.was_holder
     }
 
-    /// Saves the Patroni cluster state to disk if it has changed, or if the saved copy is due for a
-    /// periodic refresh.
+    /// Saves the Patroni cluster state to disk if it has changed. An unchanged state is saved again
+    /// after half of Patroni's failover time, because the next process ignores an outdated file.
     pub(super) fn keep(&mut self, now: Timestamp, cluster: &Cluster, machine: &Machine) {
         self.writing.take_if(|write| write.now_or_never().is_some());
         let (Some(name), Some(_), None) = (&cluster.name, cluster.listed_at, &self.writing) else {

@@ -22,7 +22,10 @@ use super::source::Source;
 #[derive(Default)]
 pub(super) struct Replicas {
     /// The Patroni members that could hold the VIP unnoticed, because we cannot reach their daemon
-    /// and their firewall may drop pings. Empty until this host first waits to take the VIP.
+    /// and their firewall may drop pings.
+    ///
+    /// The set starts empty. `refresh` runs periodically, and first fills it while this host is
+    /// still waiting to take the VIP.
     hidden: Arc<Mutex<BTreeSet<String>>>,
 }
 
@@ -45,11 +48,12 @@ impl Replicas {
             .collect()
     }
 
-    /// Returns a future that updates `hidden`, the members that are running but ignore pings.
-    /// Pinging the VIP would not reveal whether one of them has it.
+    /// Returns a future that updates `hidden`: the members that may be running but do not answer
+    /// pings. If such a member had the VIP, pinging the VIP would not reveal that.
     ///
-    /// A member is checked if its daemon is unreachable and its name sorts before this host's.
-    /// Returns `None` if there is no such member.
+    /// Only members whose daemon is unreachable are checked. Their name must also sort before this
+    /// host's, because the VIP goes to the first replica in name order. Returns `None` if there is
+    /// no member to check.
     pub(super) fn refresh(
         &self,
         now: Timestamp,

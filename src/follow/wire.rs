@@ -76,10 +76,11 @@ pub(crate) fn id_of(mut addresses: Vec<IpAddr>) -> GroupId {
     group_id(&texts.join(" "))
 }
 
-/// Returns the ID that this process puts in its `Hello` datagrams.
+/// Returns the ID that this process puts in its `Hello` datagrams: `random` with its low 32 bits
+/// set.
 ///
-/// The low 32 bits are all set for compatibility. Otherwise a daemon of version 0.8 would conclude
-/// that this process does not send heartbeats.
+/// Those bits are a marker. A daemon of version 0.8 checks for it to tell a peer that sends
+/// heartbeats from an older one, whose ID is entirely random.
 pub(super) fn hello_of(random: u128) -> u128 {
     random | u128::from(u32::MAX)
 }

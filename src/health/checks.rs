@@ -29,11 +29,11 @@ const MIN_READ_INTERVAL: Duration = Duration::from_millis(200);
 /// The retry delay after a failed request to Consul.
 const PAUSE: Duration = Duration::from_secs(1);
 
-/// How many times the daemon tries to read this host's Consul checks at startup before it carries
-/// on without them.
+/// How many reads of this host's Consul checks may fail at startup before the daemon stops waiting
+/// for them and joins the election.
 ///
-/// It carries on only if the configured check is bound to the session. Consul then enforces that
-/// check itself, so only maintenance mode would go unnoticed.
+/// This applies only if the configured check is attached to the Consul session. Consul then ends
+/// the session itself when the check fails, so the daemon only misses Consul's maintenance mode.
 const TRIES: u32 = 3;
 
 /// The retry delay after Consul denies a request. It is long, because an operator must fix the

@@ -96,12 +96,11 @@ impl Shown {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Warning {
     pub(crate) what: Explanation,
-    /// Whether `health-mode: prefer` treats this warning as a failed check. True only for script
-    /// checks.
+    /// Whether this warning counts as a failed health check under `health-mode: prefer`.
     ///
-    /// Consul reports `warning` for a script that exits with 1, which is how most programs fail.
-    /// Other checks use `warning` for overload, such as HTTP 429, and moving the VIP would only
-    /// move the load.
+    /// That is so only for script checks. Consul reports `warning` for a script that exits with 1,
+    /// which is how most programs fail. Other checks use `warning` for overload, such as HTTP 429,
+    /// and moving the VIP would only move the load.
     pub(crate) is_failure: bool,
     /// The time between two runs of a script, if the agent reports it.
     pub(crate) interval: Option<Duration>,

@@ -21,20 +21,21 @@ use crate::config::CheckMode;
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct GroupCheck {
     pub(crate) id: String,
-    /// Whether the daemon polls this check only to detect its `warning` state.
+    /// Whether the daemon acts only on this check's `warning` state, and ignores `critical`.
     ///
-    /// If true, the `critical` state is left to Consul, which ends the group's session. The group
-    /// does not depend on the polled agent then, and can continue through another agent if that one
-    /// is down.
+    /// It can ignore `critical` if Consul stops the leader anyway, by ending its session. The group
+    /// then does not depend on the Consul agent that we poll, and can continue through another
+    /// agent if that one is down.
     ///
-    /// It is false if the leader's peers can extend its lease without Consul, because ending the
-    /// session would not stop such a leader.
+    /// The field is false if the leader's peers can extend its lease without Consul, because ending
+    /// the session would not stop such a leader.
     pub(crate) only_warns: bool,
 }
 
 impl GroupCheck {
-    /// Decides whether a polled result of this check counts against the host's health. If
-    /// `only_warns` is set, only `Failing` does.
+    /// Returns how a polled result of this check affects the groups that use the check. The result
+    /// is passed on unchanged, unless `only_warns` is set: then everything except `Failing` becomes
+    /// `Good`.
     pub(super) fn counted(&self, health: Option<&Health>) -> Health {
         match health {
             Some(failing @ Health::Failing { .. }) => failing.clone(),

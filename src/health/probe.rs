@@ -22,7 +22,7 @@ const STALE_RESULT_LIMIT: Duration = Duration::from_secs(60);
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum ProbeResult {
     /// The probe has finished or timed out. An error holds the end of a message, such as
-    /// `answered 503`, which is shown as `health-url answered 503`.
+    /// `returned HTTP 503`. The probe's option name, such as `health-url`, is put in front later.
     Answered(Result<(), Explanation>),
     /// The health is unknown, because the probe could not be started or systemd did not respond.
     /// Contains the reason.

@@ -188,8 +188,8 @@ fn stopping_lines(text: &str) -> Vec<usize> {
         let stops = kills || is_managed && has(&["stop", "--now"]);
         let then_fails = !has_fallback && statements.peek().is_some_and(|next| fails(next.text));
         // Report a line that stops keepalived to force a failover, because that has no effect on
-        // vip-elector. It is harmless if the script then exits with an error, which fails the
-        // health check.
+        // vip-elector. Skip the line if the script exits with an error right after it, since the
+        // health check then fails as it should.
         //
         // Always report a line that restarts keepalived, because it would bring keepalived back.
         if stops && !then_fails || is_managed && has(&["restart"]) {

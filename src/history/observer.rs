@@ -178,8 +178,10 @@ impl MoveObserver {
     }
 }
 
-/// Returns the history event that explains why `host` stopped leading. `None` for causes that other
-/// hosts can see for themselves.
+/// Returns the history event that explains why `host` stopped leading.
+///
+/// Returns `None` if another host took the lock, or if the lock was deleted or freed from outside.
+/// The other hosts see those changes in the store themselves.
 fn step_down_event(host: &str, step_down: &StepDownReason, request: Option<u64>) -> Option<Event> {
     let store = wording::store().title;
     Some(Event::Ended(match step_down {

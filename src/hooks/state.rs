@@ -23,11 +23,11 @@ pub struct HookState {
     pub leader: Option<String>,
 }
 
-/// Returns the next state to run a hook for, given the last `reported` state and the `newest` one.
-/// Returns `None` if no hook is due.
+/// Returns the state for which the next hook must run, or `None` if no hook is due. `reported` is
+/// the state for which a hook last ran, and `newest` is the current state.
 ///
-/// A leader state is always followed by a standby state, even if this host leads again by now. So
-/// every `on-leader` is matched by exactly one `on-standby`.
+/// Every `on-leader` hook is followed by exactly one `on-standby`. For example, if this host has
+/// lost the lock and won it back since `on-leader` ran, this still returns a standby state first.
 pub(crate) fn next(reported: Option<&HookState>, newest: HookState) -> Option<HookState> {
     let Some(reported) = reported else {
         return Some(newest);
@@ -71,8 +71,8 @@ pub(super) fn after_leading(led: &HookState) -> HookState {
 #[derive(Debug, Default)]
 pub(crate) struct Follower {
     state: Option<HookState>,
-    /// The lock's index in the store when this host last became leader. `state` has a copy, but
-    /// loses it whenever it is reset to `None`.
+    /// The lock's index in the store when this host last became leader. It is kept outside `state`,
+    /// so that it survives when `state` is reset to `None`.
     term: Option<u64>,
     /// Whether another program has had the VIP on this host, and it is not yet decided which host
     /// gets it next.

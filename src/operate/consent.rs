@@ -34,10 +34,12 @@ impl<S: Admin> Operator<'_, S> {
         let open = |views: &[GroupView]| {
             let waits =
                 self.context.consent != Consent::Given && refuse::may_get_ready(views, host);
-            // Count the groups whose current state could make us refuse the drain, since a short
-            // wait may resolve that. A drain is refused if it would leave no leader, or only
-            // unhealthy standbys. In the second case, a script (`Consent::Assumed`) just gets a
-            // warning.
+            // Count the groups that are worth waiting for: those that the drain would now leave
+            // with no leader, or with only unhealthy standbys. Such a drain may be refused, and a
+            // short wait may avoid that.
+            //
+            // A script (`Consent::Assumed`) is only warned, never refused. It waits only for the
+            // groups that would have no leader.
             let may_refuse = self.context.consent != Consent::Assumed;
             let is_open = |view: &&GroupView| {
                 refuse::leaves_no_leader(view, host)
@@ -154,8 +156,10 @@ impl<S: Admin> Operator<'_, S> {
     }
 }
 
-/// Returns the names of the groups that match `is_at_risk`, or `None` if none do. If exactly one
-/// matches, the second string explains why its other hosts cannot lead.
+/// Describes the groups that match `is_at_risk`, as `(names, why)`. Returns `None` if none match.
+///
+/// `names` lists the groups for a message. If exactly one group matches, `why` names its unfit or
+/// unhealthy hosts with their reasons. Otherwise `why` is empty.
 fn affected(
     views: &[GroupView],
     is_at_risk: impl Fn(&&GroupView) -> bool,

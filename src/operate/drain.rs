@@ -189,11 +189,15 @@ impl<S: Admin> Operator<'_, S> {
         }
     }
 
-    /// Waits briefly for `host` to react to the key that drains it in all groups. If it does not,
-    /// as with an older daemon, writes one drain key per group.
+    /// Makes sure that a drain of several groups reaches the daemon on `host`.
     ///
-    /// `all` has one item for each of `views`. Returns the groups that `host` has not been seen to
-    /// leave.
+    /// The caller has tried to write one store key that drains the host in all groups, and
+    /// `has_host_key` says whether that worked. If it did not, or if the daemon does not react
+    /// soon, as an older version would not, this writes one drain key per group.
+    ///
+    /// `views` is each group's state before the drain, and `all` tracks each group's leader change,
+    /// in the same order. Returns the items of `all` for the groups that `host` has not been seen
+    /// to leave.
     async fn drain_each_unless_applied<'s>(
         &self,
         views: &[GroupView],

@@ -154,9 +154,11 @@ impl<S: Admin> Operator<'_, S> {
         Ok((waits, failed))
     }
 
-    /// Makes each group's standbys skip their takeover delay, unless the old leader or a VIP still
-    /// answers a probe. Returns the groups whose delay was skipped, and appends the others to
-    /// `failed`.
+    /// Lets each group add its VIPs without waiting any longer for another machine to give them up.
+    /// First probes the old leader and the VIPs, and refuses the group if any of them answers or
+    /// cannot be probed.
+    ///
+    /// Returns the groups that may now proceed, and appends the others to `failed`.
     async fn force<'a>(
         &self,
         waits: &[(&'a str, Wait)],

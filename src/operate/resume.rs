@@ -62,8 +62,10 @@ impl<S: Admin> Operator<'_, S> {
         Ok(())
     }
 
-    /// Waits until `host` has rejoined the `resumed` groups, and returns its state as a phrase to
-    /// append to "HOST is no longer drained".
+    /// Waits briefly until `host` takes part in the elections of the groups in `resumed` again.
+    ///
+    /// Returns the end of the message "HOST is no longer drained", for example ", and is a
+    /// standby".
     async fn state_after_resume(&self, host: &str, resumed: &[&str]) -> Result<String, Failure> {
         let mut is_witness = false;
         let back = self.settle(READY_TIMEOUT, resumed.to_vec(), |_, now| {

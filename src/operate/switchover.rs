@@ -90,9 +90,10 @@ impl<S: Admin> Operator<'_, S> {
         to: Option<&str>,
     ) -> Result<Vec<GroupView>, Error> {
         let passing = |views: &[GroupView]| {
-            // Count the groups in which the switchover is not possible yet, but may be soon. For
-            // example, if the target host is a candidate in some groups, its daemon is running and
-            // may be about to register in the others.
+            // Count the groups in which the switchover is not possible yet, but may be soon. That
+            // includes a group that does not list the target host, if another group does. The
+            // host's daemon is then evidently running, and may be about to register in this group
+            // too.
             let shows = |view: &GroupView| to.is_none_or(|to| view.host(to).is_some());
             let is_there = views.iter().any(shows);
             let refused = views

@@ -60,6 +60,9 @@ impl From<libc::flock> for Lock {
 
 /// The process that listens on a Unix socket, as reported by the kernel. Used to check that a file
 /// lock belongs to a vip-elector daemon.
+///
+/// A lock's length says which socket to check: the daemon that listens on `vip-elector/7` always
+/// locks 7 bytes.
 #[derive(Clone, Copy)]
 struct SocketOwner {
     pid: i32,

@@ -11,7 +11,8 @@ use crate::operate;
 use crate::status::GroupReport;
 use crate::status::verdict::{Kind, Verdict};
 
-/// A configuration to examine, with the facts that are gathered first.
+/// The input for one daemon's `doctor` checks: its configuration, and what `doctor` has found out
+/// about this host before it contacts the store.
 pub(crate) struct Examination {
     /// The configuration to check. This is the one that the daemon has loaded, if its files have
     /// errors or it has refused to reload them.
@@ -49,7 +50,8 @@ impl Examination {
     }
 
     /// Removes the daemon's warning about this host's invalid config files from `verdict`, if
-    /// `doctor` has found the same errors itself. This avoids reporting them twice.
+    /// `doctor` has found errors in those files itself. `doctor` reports them in more detail, so
+    /// the warning would only be a duplicate.
     pub(super) fn omit_known_mistakes(&self, daemon: Option<&GroupReport>, verdict: &mut Verdict) {
         if let Some(daemon) = daemon.filter(|_| self.mistakes.is_some()) {
             let own = format!("{}: ", daemon.value);

@@ -66,10 +66,12 @@ pub(in crate::doctor) fn run(
     let addresses = facts.groups.iter().flat_map(|group| &group.addresses);
     let mut copies = addresses.flatten().flat_map(|address| &address.vip_copies);
     let may_be_manual = is_private && copies.any(|copy| copy.ours == Some(false));
-    // Assess the groups with the code behind `status` if a VIP may have been added manually, or if
-    // a group could not be read. Our earlier reads use a short timeout, and can fail just because
-    // the store is electing a Raft leader. This second attempt waits longer, unless the store has
-    // already timed out.
+    // Run the checks of the `status` command in two cases: a VIP may have been added manually, or
+    // we failed to read a group from the store.
+    //
+    // Our first read had a short timeout, so it may have failed only because the store was electing
+    // a Raft leader. This second attempt waits longer. But if the store has not responded at all,
+    // keep the short timeout.
     let is_unread = reads().any(|read| read.view.is_none());
     let retried = (is_unread || may_be_manual).then(|| examination.verdicts(short_timeout));
 

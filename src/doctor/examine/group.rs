@@ -49,13 +49,13 @@ pub(super) fn evaluate(
     if is_manual {
         findings.remove(&[Subject::Etcd]);
     }
-    // During initial setup or a migration from keepalived, another program is expected to have the
-    // VIP. Do not advise the operator to stop that program.
+    // During initial setup or a migration, another program such as keepalived is expected to have
+    // the VIP. Drop the findings that would advise the operator to stop that program.
     if has(&[Kind::BesideKeepalived, Kind::HalfSetUp]) {
         own.remove(&[Subject::Address, Subject::Rivals]);
     }
-    // If the etcd that `init` set up cannot be read, a separate finding explains why. Drop the
-    // follow-on errors about reading the lock and the candidates.
+    // If the etcd cluster that `init` set up is unreadable, `doctor` reports the cause separately.
+    // The errors from reading the lock and the candidates are only symptoms, so drop them.
     if host.store.is_private && read.key.is_err() {
         own.remove(&[Subject::Lock, Subject::Candidates]);
     }

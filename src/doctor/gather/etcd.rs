@@ -1,4 +1,5 @@
-//! Applier: queries etcd about its members and the user's permissions, without changing anything.
+//! Applier: queries etcd about its members and the user's permissions, for `doctor`. It changes
+//! nothing in etcd.
 
 use futures_util::{StreamExt, stream};
 use secrecy::ExposeSecret;

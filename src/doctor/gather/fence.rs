@@ -1,7 +1,8 @@
-//! Applier: gathers facts about two side effects of letting the kernel expire VIPs.
+//! Applier: checks for two side effects of the way in which vip-elector makes the kernel disable a
+//! dead daemon's VIP.
 //!
-//! Former VIPs may still be blocked by our nftables rules (the fence). And the constant refreshing
-//! of a VIP's lifetime disturbs ntpd, if that is running.
+//! - Our nftables rules (the fence) may still block an IP address that is no longer used as a VIP.
+//! - The daemon constantly refreshes each VIP's lifetime, which disturbs ntpd if that is running.
 
 use super::host::processes;
 use crate::config::{Config, KernelLease};

@@ -53,8 +53,10 @@ pub(in crate::doctor) fn units(config: &Config) -> Vec<(&str, Unit)> {
     units.collect()
 }
 
-/// Collects the health check's results from the daemon's `reports`. Also runs the check once, if
-/// `is_harmless` says that running it is safe.
+/// Collects this host's health from the daemon's `reports`, and by running the health check once.
+///
+/// The check is run only if `is_harmless` is true. The caller passes false if the check's script
+/// could stop keepalived.
 pub(in crate::doctor) fn gather(
     config: &Config,
     host: &host::HostFacts,

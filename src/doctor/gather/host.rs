@@ -1,5 +1,5 @@
-//! Applier: inspects this host's processes, file locks, sockets and clocks. It sends no requests,
-//! takes no locks and binds no ports.
+//! Applier: inspects this host's processes, file locks, sockets and clocks for `doctor`. It sends
+//! no requests, takes no locks and binds no ports.
 
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;

@@ -153,8 +153,9 @@ impl Source {
         if let Some(times) = documents::times(&config) {
             (cluster.settings, cluster.times) = (Settings::parse(&config), times);
         }
-        // When failsafe mode is turned off, Patroni does not delete its `failsafe` key, and the
-        // member list in that key goes stale. So use the list only while the mode is on.
+        // Patroni keeps a member list in its `failsafe` key. Use that list only while Patroni's
+        // `failsafe_mode` is on. When the mode is turned off, the key is neither updated nor
+        // deleted.
         let mut all = match cluster.settings.failsafe_mode {
             true => documents::failsafe(&failsafe),
             false => Members::new(),

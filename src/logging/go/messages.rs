@@ -172,11 +172,11 @@ pub(super) fn refused(problem: &Problem) -> Line {
 }
 
 impl LogEvent {
-    /// Removes a field from the log event and returns its value, so that the caller can write it
-    /// under the name that the Go implementation used.
+    /// Returns a field's value, so that the caller can write it under the name that the Go
+    /// implementation used. Removes the field from the log event, so that it is not written twice.
     ///
-    /// If the event has no such field, falls back on the group's `GROUP_STARTED` event, and then on
-    /// an empty string.
+    /// If the event has no such field, falls back on the group's `GROUP_STARTED` event. If that has
+    /// none either, returns an empty string, as the Go implementation would log.
     fn take(&mut self, name: &str) -> Value {
         let mut known = self.fields.iter().chain(&self.beginning);
         let value = known.find(|(known, _)| *known == name);

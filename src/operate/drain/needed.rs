@@ -64,8 +64,11 @@ impl<S: Admin> Operator<'_, S> {
         Ok(Vec::from_iter(hosts))
     }
 
-    /// Checks whether the store keeps its quorum while `host` is off. The inner result holds the
-    /// hosts that would form the quorum, or a warning if the quorum is at risk.
+    /// Checks whether the store keeps its quorum while `host` is off.
+    ///
+    /// If it does, returns `Ok(Ok(hosts))` with the other hosts whose store servers must stay up
+    /// meanwhile. If the quorum would be lost, or that cannot be determined, returns
+    /// `Ok(Err(warning))`.
     async fn quorum_without<'a>(
         &self,
         host: &str,

@@ -138,8 +138,8 @@ pub(super) fn wait(
     {
         // The group's first election is blocked because another machine answers for the VIP, and
         // the operator wants to override that. Leave `vips` and `daemons` empty, so that they are
-        // not probed. The command refuses to proceed if a probe is answered, and with proxy ARP it
-        // always would be.
+        // not probed. The same machine would answer again, which makes the command refuse to
+        // proceed. With proxy ARP, that could go on forever.
         return Ok(Some(Wait {
             index: lock.index(),
             occupied: Some(sentence(occupied)),
@@ -168,8 +168,10 @@ pub(super) fn wait(
     }
     let mut processes = processes(voters.map_or(&[], |voters| &voters.hosts), leader);
     // Do not probe the local daemon as a possible old leader while it is itself waiting to take
-    // over. It would answer, and the command would refuse to proceed. This can happen after the
-    // store is restored from a backup that names this host as leader.
+    // over. If it answered, the command would refuse to proceed.
+    //
+    // This host can appear to be the old leader after the store is restored from a backup: the
+    // backup names it as leader, although another host has led since.
     processes
         .retain(|(host, at)| !waiting.is_some_and(|own| own.value == *host && is_own(at.ip())));
     Ok(Some(Wait {
@@ -181,8 +183,8 @@ pub(super) fn wait(
     }))
 }
 
-/// The daemon holds back a newly configured VIP until it knows that no other machine uses it.
-/// Returns that delay, if the local daemon reports one.
+/// Checks whether the local daemon is holding back newly configured VIPs until it knows that no
+/// other machine uses them. If so, returns a `Wait` that lists those VIPs.
 pub(super) fn new_vip_wait(read: &GroupRead, daemon: &GroupReport) -> Option<Wait> {
     let mut reasons = daemon.host_report.iter().flat_map(|report| &report.reasons);
     reasons.find(|reason| reason.is(Kind::NewAddress))?;

@@ -14,8 +14,8 @@ pub(crate) fn moves(groups: &[GroupView]) -> Vec<Move> {
     plan(&placements)
 }
 
-/// Returns advice to run `rebalance` if the leaders are spread unevenly across the hosts. This is
-/// typical after a rolling restart, when the last host to restart leads no groups.
+/// Returns advice to run `rebalance`, if that would move many groups. This is typical after a
+/// rolling restart, because the last host to restart then leads no groups.
 pub(crate) fn advice(groups: &[GroupView]) -> Option<String> {
     let moves = moves(groups).len();
     (moves * REBALANCE_RATIO >= groups.len()).then(|| {

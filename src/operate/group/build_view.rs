@@ -277,9 +277,9 @@ fn view(
     data: &GroupData,
 ) -> HostView {
     let daemon = data.daemon.as_ref().filter(|_| here);
-    // `part.sessions` holds the sessions that are named after this group. That misses a shared
-    // session that is named after another group, so also accept the local daemon's report that it
-    // has a session.
+    // `part.sessions` can miss this host's session. Several groups can share one session, and its
+    // name mentions only one of them. So also accept the local daemon's report that it has a
+    // session.
     let has_session = !part.sessions.is_empty() || daemon.is_some_and(|own| own.session.is_some());
     let role = if leads {
         HostRole::Leader
@@ -298,9 +298,10 @@ fn view(
     let own_report = daemon.filter(|daemon| (daemon.role == Own::Leader) == leads);
     let since = match own_report {
         Some(daemon) => Some(daemon.since.clone()),
-        // Find the time at which this host became leader. Prefer the timestamp in the group's voter
-        // list. The fallback, from the host's Consul service, is less exact: it is when the host
-        // first led any group.
+        // Find out when this host became leader. The best source is the timestamp on the list of
+        // peers (voters) that the leader writes for this group. Without that list, use the time in
+        // the host's Consul service. That is less exact, because it says when the host first led
+        // any of its groups.
         None if leads => active_voter_list(&data.lock, data)
             .and(data.led_since.clone())
             .or_else(|| part.leads_since.clone()),

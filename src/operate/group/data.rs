@@ -81,7 +81,9 @@ impl HostData {
         self.sessions.is_empty() && !self.alive.unwrap_or(self.is_member)
     }
 
-    /// Records the start time, session and Consul node of a candidate's or witness's entry.
+    /// Fills in this host's data from `entry`, the store key with which it has registered as a
+    /// candidate or witness. That gives the time of the registration, the host's session and,
+    /// through the session, its Consul node.
     fn record_entry(&mut self, entry: &Candidate, data: &GroupData) {
         self.since = data.since.get(&entry.value).cloned();
         if !self.sessions.iter().any(|(id, _)| *id == entry.session) {

@@ -192,10 +192,11 @@ impl<S: Admin> Inspector<S> {
             .await
     }
 
-    /// Rereads the group's lock (`key`) if it is older than `entries`, which were read after it.
+    /// Returns `key`, the group's lock, after reading it again if it no longer matches `entries`.
+    /// Those are the group's other keys, which were read after the lock.
     ///
     /// The lock refers by number to the leader's list of supporting peers (voters). If `entries`
-    /// contains a different list, the leader replaced the list between the two reads.
+    /// does not contain that list, the leader has replaced the list between the two reads.
     async fn matching_key(
         &self,
         group: &str,

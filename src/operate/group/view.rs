@@ -28,7 +28,8 @@ pub struct GroupsReport {
 pub struct GroupView {
     /// The trigger key.
     pub group: String,
-    /// The virtual IPs, as far as the file of the group or this host's daemon names them.
+    /// The group's VIPs, taken from the local daemon's report or from the config file. Empty if
+    /// neither lists any.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub addresses: Vec<IpAddr>,
     /// The leader's host name (trigger value), if there is a leader.

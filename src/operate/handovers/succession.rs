@@ -77,7 +77,7 @@ impl ActivityRecords {
         }
     }
 
-    /// Returns true if the new lock holder has not yet shown that it is alive. It does so by
+    /// Returns true if we still expect the new lock holder to prove that it is alive. It does so by
     /// writing to the store, either a list of the peers that extend its lease or an entry in the
     /// leader history.
     fn are_missing(self, now: &GroupState) -> bool {
@@ -87,10 +87,13 @@ impl ActivityRecords {
         list.is_none()
             && match &now.entries.last_move {
                 Some(newest) if newest.to != *value => true,
-                // The latest history entry names the new holder, but it may be stale. Suppose that
-                // B led, then A led without writing an entry, and now B has the lock again: the
-                // entry is from B's first time. So if the old leader wrote no entry, wait for the
-                // voter list instead, provided that one is expected.
+                // The latest history entry names the new lock holder. That proves it alive only if
+                // the entry is new, and we can be sure of that only if the old leader wrote an
+                // entry too.
+                //
+                // For example, B leads and writes an entry, A takes over without writing one, and B
+                // gets the lock back. The entry then dates from B's first time as leader. In that
+                // case, keep waiting if we expect the new holder to write its list of voters.
                 Some(_) => self.lists_voters && !self.records_move,
                 None => self.lists_voters,
             }
@@ -146,15 +149,15 @@ impl Succession {
         );
         // A new leader normally proves that it is alive by writing to the store, but some hosts
         // write nothing. If the old leader wrote no list of voters, its successor may not either.
-        // In that case, accept the first host that was handed the lock, as long as it still holds
-        // it.
+        // In that case, report the first host that was handed the lock as the new leader, as long
+        // as it still holds the lock.
         let first = self.first_handover.as_ref().map(|(session, _)| session);
         let may_outlast = !self.activity_records.lists_voters && first == now.lock.holder();
         self.successor = match leader(&now.lock).map(one_line) {
-            // The lock names a successor, but we cannot confirm that it leads. Either it has shown
-            // no sign of life, or its session has ended. A leader can keep the VIP without a
-            // session, but a host that loses its session right after a handover is more likely
-            // dead.
+            // The lock names a new leader, but that host may be dead: it has not yet written
+            // anything to the store, or its session has ended. A leader can keep the VIP without a
+            // session, but a host that loses its session right after a handover has more likely
+            // died.
             Some(host) if !is_held || lacks_sign && !may_outlast => Successor::Unconfirmed(host),
             Some(host) => Successor::Leads(host),
             None => Successor::NoHost,

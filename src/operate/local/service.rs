@@ -174,7 +174,8 @@ fn stopped_units(files: &[PathBuf]) -> Option<Vec<StoppedDaemon>> {
         let name = unit.get("Id").trim_end_matches(".service");
         let is_its_file = |file: &&PathBuf| unit_of(file).as_deref() == Some(name);
         let file = files.iter().find(is_its_file).cloned();
-        // Ignore the command line of an instance whose file is missing or an unedited template.
+        // Take the config paths from the unit's command line. For a template unit such as
+        // `vip-elector@web`, do so only if its config file exists and has been filled in.
         let own = unit_flags(unit)
             .filter(|flags| flags.config_dir.is_some() || !flags.vip_manager_config.is_empty());
         let own = own.filter(|_| file.is_some() || unit.get("Id") == DAEMONS[0]);

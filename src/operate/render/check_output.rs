@@ -14,7 +14,7 @@ const MAX_OUTPUT_CHARS: usize = 80;
 
 /// A status message, split around the health check output that it quotes.
 struct Quote<'a> {
-    /// The start of the message, up to and including the check's state.
+    /// The text before the health check's output, such as `check 'web' is critical`.
     state: &'a str,
     /// What separates the state from the output.
     separator: &'a str,

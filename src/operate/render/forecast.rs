@@ -27,8 +27,9 @@ pub(super) fn forecasts(view: &GroupView) -> Vec<String> {
 }
 
 fn of_other_leader(view: &GroupView) -> Vec<String> {
-    // Name the voters (the peers that would keep the leader's lease alive), unless the leader has
-    // already lost its session. In that case the host table names them.
+    // Say which peers (voters) would keep the leader's lease alive during a store outage. Skip this
+    // if the leader has already lost its session: it then depends on its voters right now, and
+    // `status` names them in the leader's row of the table of hosts.
     let is_vouched = !view.voters.is_empty() && view.lock != Lock::Abandoned;
     let Some(leader) = view.leader.as_ref().filter(|_| is_vouched) else {
         return Vec::new();

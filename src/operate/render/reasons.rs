@@ -35,8 +35,10 @@ impl Display for Quoted {
     }
 }
 
-/// A collection of deduplicated messages in insertion order, each with the groups that it applies
-/// to. Of similar messages, the first is kept.
+/// A list of messages in insertion order, each with the groups that it applies to.
+///
+/// Messages that differ only in details such as times and IP addresses are merged, and the text of
+/// the first one is kept.
 pub(crate) struct Reasons<'a, R> {
     /// Maps each deduplication key to its index in `groups`.
     indices: BTreeMap<R, usize>,

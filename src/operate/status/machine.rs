@@ -88,8 +88,8 @@ pub(super) async fn manual_vip_instructions(
     if !(serves || may_be_last(view, config) && is_unanswered(&group.vips).await) {
         return None;
     }
-    // The instructions for adding the VIP manually already warn about a broken cable or switch
-    // port. So drop the separate warning that this host may be cut off from the network.
+    // Drop the warning that this host may be cut off from the network. The instructions for adding
+    // the VIP manually have their own warning about a broken cable or switch port.
     view.verdict
         .reasons
         .retain(|reason| !reason.is(Kind::CutOff));
@@ -158,8 +158,9 @@ async fn manual_vips(view: &GroupView) -> Vec<IpAddr> {
     // Assume that an operator added any VIP that the daemon did not add, unless keepalived or
     // vip-manager is running and may own it.
     //
-    // While the store is down, ignore those programs, so that the instructions for removing the VIP
-    // are shown. keepalived may be running only for load balancing.
+    // While the store is down, it is not enough that such a program runs: keepalived may be used
+    // only for load balancing, and the operator needs the instructions for removing the VIP. A
+    // keepalived that is configured with the VIP has already been ruled out above.
     present
         .filter(|present| {
             !present.is_empty() && (view.lock == Lock::Unknown || !runs_predecessor())

@@ -202,9 +202,10 @@ impl<'a> StatusReader<'a> {
                 daemon.refused_reload = None;
             }
         }
-        // In Patroni mode, or if the config file is unreadable, a failed group must give exit
-        // status 1 even if it is not shown. So look for failures before filtering by name. For
-        // example, `status HOST` hides a group whose leader is unknown.
+        // Look for failed groups before filtering by name, because the filter may remove every
+        // group. For example, `status HOST` shows nothing if the leader is unknown. In Patroni
+        // mode, or if the config file is unreadable, such an empty result must still give exit
+        // status 1 if a group has failed.
         let has_single_verdict = is_follower || unreadable_configuration.is_some();
         let is_served = if is_follower { follows } else { leads };
         let has_hidden_failure = has_single_verdict && !groups.iter().all(is_served);
