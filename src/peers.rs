@@ -40,8 +40,9 @@ pub enum PeerUpdate {
     /// Another host has sent a datagram. When groups share heartbeats, each group receives only
     /// some of them.
     Received(Received),
-    /// The shared socket has noticed that the leader's heartbeat is overdue. The receiver of this
-    /// event must start a timer for the heartbeat timeout.
+    /// The leader's next heartbeat is overdue, so the group must start a timer for the heartbeat
+    /// timeout. While heartbeats arrive on time, the group saves that timer, because the socket's
+    /// task watches them for all groups.
     Silence,
     /// The latest heartbeat reply from each host that has promised not to take the lock.
     Vouched(Vec<VoterAnswer>),
@@ -65,17 +66,17 @@ pub trait Peers: Send {
     /// `request_id` is the request ID from that heartbeat.
     fn vouch(&mut self, to: SocketAddr, request_id: u64);
 
-    /// Lets the socket reply to the leader's heartbeats on the group's behalf, without waking the
-    /// group.
+    /// Turns on automatic replies to the leader's heartbeats. The socket's task then sends them, so
+    /// that the group's task need not be woken.
     fn delegate_vouching(&mut self);
 
-    /// Turns off automatic replies to the leader's heartbeats. Returns true if any were sent, which
-    /// matters because each reply is a promise not to take the lock for one lock-delay.
+    /// Turns off the automatic heartbeat replies that `delegate_vouching` turned on. Returns true
+    /// if any were sent in between. The group must know that, because each reply is a promise not
+    /// to take the lock for one lock-delay.
     #[must_use]
     fn revoke_delegation(&mut self) -> bool;
 
-    /// Returns the arrival time of the last heartbeat that the socket replied to on the group's
-    /// behalf.
+    /// Returns when the last automatically answered heartbeat arrived.
     fn vouched_at(&self) -> Option<Timestamp>;
 
     /// Marks this group as about to stop. Its later heartbeat replies then warn the leader not to

@@ -96,9 +96,12 @@ pub struct GroupReport {
     /// The remaining time, in milliseconds, for which this host waits out a failed leader's
     /// lock-delay before it tries to take the lock.
     pub lock_delay_left_ms: Option<u64>,
-    /// How many more milliseconds this host must wait before it may replace a failed leader. This
-    /// wait of up to 10 minutes applies only if the host was not among the peers that extended that
-    /// leader's lease. `vip-elector failover --force` ends it.
+    /// How many more milliseconds this host must wait before it may replace a leader that has
+    /// disappeared.
+    ///
+    /// A leader can keep the VIP without the store for up to 10 minutes, as long as certain peers
+    /// (its voters) reply to its heartbeats. A host that is not one of them cannot tell whether
+    /// they still do, so it waits for that long. `vip-elector failover --force` ends the wait.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unlisted_wait_left_ms: Option<u64>,
     /// The address of another host that uses the same name (trigger value) as this one, such as a
@@ -125,9 +128,8 @@ pub struct GroupReport {
     pub voters: Option<Vec<String>>,
     /// Why this leader has no voters, the hosts that would extend its lease during a store outage.
     pub no_voters: Option<String>,
-    /// The names of the hosts with which this host cannot exchange heartbeats. On the leader, these
-    /// are the candidates that do not reply. On a standby, this is the leader if its heartbeats do
-    /// not arrive.
+    /// The names of the hosts with which this host cannot exchange heartbeats. A leader lists the
+    /// candidates that do not reply. A standby lists the leader if no heartbeats arrive from it.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub silent_hosts: Vec<String>,
     /// Since when this leader has relied on its voters alone to extend its lease, because the store
@@ -208,9 +210,11 @@ pub struct GroupReport {
 }
 
 impl GroupReport {
-    /// Returns this host's status message with its machine-readable states. On a non-leader, the
-    /// message says why it does not lead. On a leader, it says why no peer extends its lease, if
-    /// none does.
+    /// Returns this host's status message, together with flags such as `Drained` that let code act
+    /// on it without parsing the text.
+    ///
+    /// On a non-leader, the message says why the host does not lead. On a leader, it is empty
+    /// unless no peer would extend the lease during a store outage, and then says why.
     pub(crate) fn statement(&self) -> reported::Statement {
         let text = self.why.as_deref().or(self.no_voters.as_deref());
         reported::Statement::read(text.unwrap_or_default(), &self.why_codes)
@@ -267,8 +271,8 @@ impl AddressConflict {
 pub struct UnansweredAddress {
     /// The group's first VIP.
     pub address: IpAddr,
-    /// Whether the group has further VIPs, in which case one of those may be the one that does not
-    /// reply.
+    /// Whether the group has more than one VIP. If so, the unresponsive VIP may be a different one
+    /// than `address`.
     pub is_one_of_several: bool,
     /// How many standbys get no reply from the VIP. `None` in a standby's report, which is about
     /// its own probes only.

@@ -105,9 +105,9 @@ async fn change(
     }
     let tombstone_key = removed_key(group, address);
     if !is_retire {
-        // Another server may have taken the VIP while it was retired. So first delete the store's
-        // record that this group holds the VIP. That makes the daemons check that it is free before
-        // they use it.
+        // Another server may have been given the VIP while it was retired. So before allowing it
+        // again, record in the store that this group does not serve it. The VIP then counts as
+        // newly configured, which makes the daemons probe whether it is free.
         store
             .set_held(group, address, false, REQUEST_TIMEOUT)
             .await?;

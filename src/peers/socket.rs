@@ -293,9 +293,11 @@ impl PeerSocket {
         self.open_inbox(secret, Some(interval), InboxState::of(group, true, is_slow))
     }
 
-    /// Opens a handle through which an election group sends and receives datagrams. Only some of
-    /// the leader's heartbeats are delivered to it, which saves CPU time in a process with many
-    /// groups.
+    /// Opens a group's handle for sending and receiving datagrams, in a process that runs many
+    /// groups with the same `secret`.
+    ///
+    /// As with `open_shared`, one heartbeat per peer every `interval` serves all groups. But to
+    /// save CPU time, only some of the leader's heartbeats wake the group's task.
     pub fn open_sparse(&self, secret: &Secret, interval: Duration, group: GroupId) -> Inbox {
         self.open_inbox(secret, Some(interval), InboxState::of(group, false, false))
     }

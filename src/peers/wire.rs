@@ -47,8 +47,8 @@ const ID: usize = 16;
 const SIGNED: usize = MAGIC.len() + 2 + ID + 2 * uuid::LENGTH + 8 + 8 + 4;
 const SIGNATURE: usize = 32;
 
-/// The fixed input for deriving a secret's public ID. It differs from the start of every datagram,
-/// so that the ID cannot serve as a datagram's signature.
+/// The fixed text whose HMAC, truncated, is a secret's public ID. No datagram starts with this
+/// text, so the ID reveals nothing about any datagram's signature.
 const ID_LABEL: &[u8] = b"id of a secret";
 
 /// Identifies the secret that a datagram is signed with, without revealing it.

@@ -41,7 +41,8 @@ pub(crate) struct EtcdProblem {
     pub(crate) remedy: String,
 }
 
-/// The consequence of a problem, which determines the symptoms that it can explain.
+/// What a problem on this machine breaks. The verdict uses this to hide the symptoms of the
+/// problem. For example, `MemberDown` hides the warning about etcd's quorum.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Effect {
     /// The machine cannot use etcd, because its certificate does not match its clock or its IP

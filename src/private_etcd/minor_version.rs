@@ -23,11 +23,12 @@ pub(crate) struct Running {
 
 pub(crate) struct Site {
     pub(crate) running: Vec<Running>,
-    /// Whether this machine will be added as a new etcd member.
+    /// Whether this machine will be added to etcd as a new member, possibly replacing a member that
+    /// it ran before.
     ///
-    /// If so, the current cluster version is not a safe lower bound for its binary. Once its old
-    /// member is removed, etcd may raise the cluster version to that of the oldest remaining
-    /// member, and never lowers it again.
+    /// If so, its etcd binary must be at least as new as the oldest running member. Matching the
+    /// current cluster version is not enough. Removing the replaced member can raise the cluster
+    /// version to that of the oldest remaining member, and etcd never lowers it again.
     pub(crate) is_added: bool,
     /// Whether the cluster may have a member that is older than all those in `running`: one that
     /// did not respond, or this machine's own member if it keeps its data.

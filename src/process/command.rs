@@ -141,8 +141,9 @@ impl Running {
             return start(user);
         }
         let permit = START_PERMIT.acquire();
-        // Start `cat` from a separate task, which continues even if the caller times out or is
-        // cancelled. Otherwise the pipe would be left with no process reading from it.
+        // Without `cat`, nothing would read the command's output pipe, and its background processes
+        // would die when they print. So start `cat` from a separate task, which continues even if
+        // this function times out or is cancelled.
         let starting = tokio::spawn(async {
             let _permit = permit.await;
             spawn_blocking(|| start(None)).await?
@@ -178,8 +179,8 @@ impl Drop for Running {
     }
 }
 
-/// Turns a failed exit status into an error such as `exited with status 1`. The caller prefixes it
-/// with the name of the option that configures the command.
+/// Turns a failed exit status into an error such as `exited with status 1`. The text has no
+/// subject, because messages put the command's option name, such as `health-command`, before it.
 pub(crate) fn check_exit_status(status: ExitStatus) -> Result<(), String> {
     match (status.code(), status.signal()) {
         (Some(0), _) => Ok(()),

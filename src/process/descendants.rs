@@ -69,8 +69,11 @@ pub(super) fn kill_in_background(shell: Pid, run: RunId) {
     }
 }
 
-/// Kills the [`PENDING`] commands when dropped. A runtime that shuts down drops its queued tasks
-/// without running them, and must not leave the commands stopped.
+/// A guard that kills the commands in [`PENDING`] when it is dropped.
+///
+/// Those commands have been frozen with SIGSTOP. The killing is done in `drop` because a tokio
+/// runtime that shuts down drops its queued tasks without running them, which would leave the
+/// commands frozen forever.
 struct KillPending;
 
 impl Drop for KillPending {

@@ -16,10 +16,11 @@ use vip_netlink::lock_in_memory;
 /// not at all, and the code alone exceeds the usual limit of 8 MB.
 const PIECE: usize = 64 << 10;
 
-/// Locks the files that this process has mapped in RAM. Call this before dropping `CAP_IPC_LOCK`.
+/// Locks this process's binary and libraries in RAM. Call this before dropping `CAP_IPC_LOCK`.
 ///
-/// The systemd units raise only the hard `RLIMIT_MEMLOCK`. The soft limit is restored afterwards,
-/// so that child processes run with the usual one.
+/// The systemd units raise only the hard `RLIMIT_MEMLOCK`, so this function raises the soft limit
+/// to match. It restores the soft limit before it returns, so that child processes inherit the
+/// usual one.
 pub(crate) fn lock_mapped_files() -> io::Result<()> {
     let (soft, hard) = getrlimit(Resource::RLIMIT_MEMLOCK)?;
     setrlimit(Resource::RLIMIT_MEMLOCK, hard, hard)?;

@@ -1,9 +1,11 @@
-//! Applier: reaps orphaned processes when the daemon runs as PID 1 in a container.
+//! Applier: runs a thread that reaps orphaned processes when the daemon is PID 1 in a container.
 //!
-//! PID 1 inherits orphans, such as `something &` in a health command, or the children of a killed
-//! command. Each stays a zombie until it is reaped, and at the container's process limit nothing
-//! more can be started. Commands that the daemon started itself are not reaped here, because their
-//! callers wait for the exit status.
+//! PID 1 inherits every orphan, such as `something &` in a health command, or the children of a
+//! killed command. An orphan that exits stays a zombie until it is reaped. Once the zombies fill
+//! the container's process limit, no more processes can be started.
+//!
+//! Commands that the daemon started itself are not reaped here, because their callers wait for the
+//! exit status.
 
 use std::collections::BTreeSet;
 use std::io;

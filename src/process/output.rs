@@ -86,7 +86,10 @@ impl<F: FnMut(&str)> Output<F> {
         future::pending().await
     }
 
-    /// Reads the rest of the output, and adds the last line to the reason of a failure. What other processes print later is
+    /// Reads the remaining output of a command that has ended. If the command failed, returns an
+    /// error that includes its last line of output.
+    ///
+    /// The command may have left background processes running. Whatever they print from now on is
     /// discarded.
     pub(crate) async fn finish(
         mut self,

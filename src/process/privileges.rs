@@ -135,9 +135,10 @@ pub(crate) fn reads_all_files(pid: u32) -> bool {
             "CapEff:",
         )
     });
-    // Count the capability only if the process is in our user namespace, since any user can gain
-    // capabilities in a new one. Check the namespace last: a process cannot return from a new
-    // namespace, so it cannot switch between the two checks to fool us.
+    // Any user can gain capabilities by creating a user namespace, so count the capability only if
+    // the process is in ours. Check the namespace last. Otherwise a process could pass that check,
+    // and then create a namespace to pass the capability check. The reverse trick is impossible,
+    // because a process cannot return from a new namespace.
     sets.any(|set| set & Capability::CAP_DAC_READ_SEARCH.bitmask() != 0) && shares("user", pid)
 }
 
@@ -299,8 +300,11 @@ impl FileRights {
         (self.user, self.group)
     }
 
-    /// Runs `work` with these file permissions, which needs root unless they belong to the current
-    /// user. Call this only while no other thread is working or has dropped capabilities.
+    /// Runs `work` with the user and groups in `self` as its credentials for file access, and then
+    /// switches back. This needs root, unless `self` is the current user.
+    ///
+    /// Call this only while all other threads are idle and still have their capabilities, because
+    /// `setgroups` applies to every thread of the process.
     ///
     /// # Errors
     ///

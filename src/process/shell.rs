@@ -23,10 +23,11 @@ const VARIABLE: &str = "_0";
 pub(super) fn pass(shell: &mut Command, command: &str) {
     shell.arg("-c");
     if is_one_program(command) && replaces_itself(Path::new(shell.get_program())) {
-        // The command is a single program, which the shell will `exec`. It can safely go on the
-        // shell's command line, since no shell process remains for `pgrep -f` to match. Avoid the
-        // `eval` of the other branch here: it would keep the shell alive, and the program would not
-        // be the leader of its process group.
+        // Pass the command as a plain `-c` argument. The shell replaces itself with the program, so
+        // no shell process remains whose command line `pgrep -f` could match.
+        //
+        // Hiding the command behind `eval`, as below, would do harm here. The shell would stay
+        // alive, so the program would not be the leader of its process group.
         shell.arg(command);
     } else {
         shell.arg(format!("eval \"unset {VARIABLE}; ${VARIABLE}\""));

@@ -77,7 +77,8 @@ impl AddressFile {
         let _ = std::fs::remove_file(&self.path);
     }
 
-    /// Replaces the record.
+    /// Writes `record`, the note that the daemon has added this VIP, to the file. Any previous
+    /// content is replaced.
     ///
     /// # Errors
     ///

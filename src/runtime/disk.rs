@@ -1,8 +1,10 @@
-//! Applier: a worker thread that does all I/O on the runtime directory while elections run.
+//! Applier: a worker thread that does all file I/O in the runtime directory while elections run.
 //!
-//! In a container, the directory is on a disk that may hang, which must not delay lease renewals.
-//! Jobs run in submission order, even if the caller no longer waits for them. The record that a
-//! group submitted last is therefore the one that remains on disk, and that later reads see.
+//! In a container, that directory is on a disk that may hang. With a separate thread, a hang does
+//! not delay lease renewals.
+//!
+//! Jobs run in the order of submission, even if the caller no longer waits for them. So a file ends
+//! up with the content that was submitted last, and a read sees all writes submitted before it.
 
 use std::fmt;
 use std::io;

@@ -19,8 +19,10 @@ pub struct SecretFile {
     path: PathBuf,
 }
 
-/// The file's content. The boot ID and network namespace keep a clone of this host from using the
-/// secret to impersonate it.
+/// The content of the file that stores this host's secret for signing datagrams.
+///
+/// The secret is reused only if the boot ID and network namespace still match. Otherwise a cloned
+/// machine or container could use its copy of the file to impersonate the original host.
 #[derive(Deserialize, Serialize)]
 struct Record {
     boot_id: String,

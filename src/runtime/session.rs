@@ -109,8 +109,9 @@ impl SessionFile {
         let same_boot = owner.boot_id == self.owner.boot_id;
         let same_network = owner.network == self.owner.network;
         let same_value = owner.value == self.owner.value;
-        // Ignore a record from another container (same boot, different namespace), or from another
-        // host that used this directory before (different boot and trigger value).
+        // Ignore a session file that another host or container wrote. If it was written since the
+        // last boot, a different network namespace means another container. After a reboot,
+        // namespaces cannot be compared, so compare the hosts' names instead.
         let foreign = if same_boot {
             !same_network
         } else {

@@ -14,8 +14,9 @@ use crate::status::mistakes::list;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Change {
     pub(super) group: String,
-    /// The hosts that the site had when the change was made. Each may still have the old VIP until
-    /// `join` is run there.
+    /// The names of all hosts, except witnesses, at the time when `init --update` removed or
+    /// replaced the VIP. Each of them may still have the old VIP until the operator runs `join`
+    /// there.
     pub(super) hosts: Vec<String>,
     #[serde(flatten)]
     pub(super) kind: Kind,

@@ -221,8 +221,11 @@ pub(super) fn kernel(join: &JoinFile, new: &[Group]) -> Option<String> {
     ))
 }
 
-/// Returns a problem for each line of the group's health check script that stops keepalived. Such a
-/// script does not report a failure through its exit status.
+/// Scans the group's health check script for commands that stop keepalived, and returns an error
+/// message for each.
+///
+/// Some scripts trigger a failover by stopping keepalived, and then exit with 0. vip-elector would
+/// count that as healthy, and keep the VIP on a host whose service is down.
 pub(super) fn scripts(group: &Group) -> impl Iterator<Item = String> {
     let command = group
         .option("health-command")

@@ -120,10 +120,11 @@ impl<'a> Etcd<'a> {
         responses.await.into_iter().flatten().collect()
     }
 
-    /// Returns the other etcd members that joined with older `.join` files than this one.
+    /// Returns the names of the other etcd machines that were set up from an earlier run of `init`
+    /// than the one that produced our `.join` file.
     ///
-    /// Each `init --update` issues new certificates, so such a member's certificate expires earlier
-    /// than the one in this file.
+    /// Each `init --update` issues new certificates. So such a machine is recognised by a
+    /// certificate that expires before ours.
     pub(super) async fn with_earlier_files(&self) -> Vec<&'a str> {
         // The expiry times of certificates from a single `init` run can differ by this much,
         // because `init` reads the clock again for each certificate.

@@ -21,11 +21,11 @@ use super::{files, print_line, system};
 use crate::config::Group;
 use crate::daemon::store;
 
-/// Before the local etcd member stops, each group's leader is warned that etcd will lose its
-/// quorum. This is how long the stop may be delayed until the leader acknowledges.
+/// The longest time for which etcd's shutdown is delayed, waiting for a group's leader to
+/// acknowledge our warning that etcd will lose its quorum.
 ///
-/// The leader needs 2 s to notice that its last peer no longer answers heartbeats, and up to 1 s to
-/// record that in etcd.
+/// The limit must cover the leader's reaction. The leader needs 2 s to notice that its last peer no
+/// longer answers heartbeats, and up to 1 s to record that in etcd.
 const WAIT_LIMIT: Duration = Duration::from_secs(8);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 const POLL_PAUSE: Duration = Duration::from_millis(100);

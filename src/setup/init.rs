@@ -185,9 +185,11 @@ fn name_and_address<'a>(
     parsed
 }
 
-/// Returns the path and text of each new group's config file, if the site uses the same file on all
-/// machines. `init` writes these for the operator to keep. An existing file is left out, with a
-/// warning if its content differs.
+/// Returns the path and text of a config file for each new group. `init` writes these into its
+/// output directory, as the operator's master copies. The result is empty unless all machines use
+/// identical config files.
+///
+/// A file that already exists is left out, with a warning if its content differs.
 fn shared_files(
     site: &Site,
     before: &Site,

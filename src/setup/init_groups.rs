@@ -151,9 +151,12 @@ fn imported(
     imports.into_iter().map(with_warnings).collect()
 }
 
-/// Attaches the import's warnings to the first group, so that `join` prints them again. Warnings
-/// about running as root and about keepalived's stop scripts are omitted, because `join` detects
-/// those itself.
+/// Returns the groups imported from a `keepalived.conf`, with the warnings from that import
+/// attached so that `join` can print them again.
+///
+/// The warnings cover the whole file, so only the first group gets them. Those about running as
+/// root and about keepalived's stop scripts are omitted, because `join` detects these problems
+/// itself.
 fn with_warnings(Import { mut groups, notes }: Import) -> Vec<Group> {
     let (mut changes, _) = keepalived::split_differences(&notes);
     changes

@@ -114,12 +114,14 @@ pub(super) async fn run(file: &Path, flags: &Join) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Marks the removed VIPs as removed in etcd, so that a host with an outdated config file does not
-/// add them again.
+/// Writes a marker (tombstone) to etcd for each VIP that the operator has removed, so that a host
+/// with an outdated config file does not add the VIP again.
 ///
-/// A failed write is normally only a warning, because etcd may lack a quorum until the next machine
-/// joins. The exception is when `join` is about to start a new group that has the same name as a
-/// removed one. The new group would find the old group's keys in etcd, so the failure is an error.
+/// A failed write normally causes only a warning, because etcd may lack a quorum until the next
+/// machine joins.
+///
+/// It is an error if `join` is about to start a new group that reuses the name of a removed group.
+/// The same write resets the old group's lock in etcd, which the new group would otherwise inherit.
 async fn write_tombstones(
     join: &JoinFile,
     etcd: &Etcd<'_>,

@@ -1,5 +1,5 @@
-//! Applier: preflight checks that an etcd member can start on this machine without harming the
-//! other members.
+//! Applier: inspects this machine's disk and etcd version before `join` starts an etcd member here.
+//! The member must be able to run, and must not crash the other members.
 
 use std::path::Path;
 

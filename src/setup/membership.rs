@@ -27,7 +27,8 @@ pub(super) enum PeerResponse {
     Members(Vec<Member>),
     /// The connection was refused: the machine is up, but runs no etcd member.
     Closed,
-    /// The request failed in another way. Contains the machine's name and the error.
+    /// The request failed for a reason other than a refused connection, such as a timeout, so the
+    /// machine may be running etcd. Contains a message that names the machine and the error.
     Unknown(String),
 }
 

@@ -1,8 +1,9 @@
-//! Applier: finds the groups in a `.join` file that are outdated, because the operator has since
-//! changed or removed their VIPs by editing the shared config files.
+//! Applier: finds the groups whose VIPs have been changed or removed since a `.join` file was
+//! created, so that `join` does not start them with the old VIPs.
 //!
-//! The `ca` directory written by `init` does not reflect such edits, yet `join` must accept files
-//! from any `ca` directory that lists the right machines.
+//! `init` generates `.join` files from the site description that it keeps in its `ca` directory.
+//! That description is not updated when the operator edits the config files directly. `join` must
+//! accept such a `.join` file nevertheless, as long as it lists the right machines.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,8 +22,10 @@ pub(super) enum Outdated {
     /// `join` neither starts the group nor installs its config file. Contains the reason.
     Skipped(String),
     /// `join` installs the group's config file but does not start the group, so that the operator
-    /// can first correct the VIPs in that file. Used if the site may have no shared config file
-    /// that could be copied from another host. Contains the reason.
+    /// can first correct the VIPs in that file. Contains the reason.
+    ///
+    /// This is used if each host may have its own version of the file, so that the operator cannot
+    /// simply copy a correct one from another host.
     NeedsEdits(String),
 }
 
@@ -54,10 +57,9 @@ pub(super) async fn find(
     if etcd.served().await.is_empty() {
         return found;
     }
-    // This machine may replace an earlier one of the same name. If only that earlier machine had
-    // applied a change to a group's VIPs, `join` is about to undo the change in etcd. Skip such
-    // groups, since comparing them with etcd now would wrongly suggest that the `.join` file is out
-    // of date.
+    // Skip the groups whose VIP changes `join` is about to undo in etcd. That happens if this
+    // machine replaces an earlier one of the same name, which was the only one to apply a change.
+    // Until the change is undone, etcd would wrongly suggest that the `.join` file is out of date.
     let progress = Progress::read(join, etcd).await;
     missing.retain(|group| {
         progress
@@ -99,7 +101,9 @@ fn repeated(own: &Group, config: &Config) -> Option<&'static str> {
     }
 }
 
-/// Returns why `group` is outdated according to its `keys` in etcd, if it is.
+/// Compares the VIPs that the `.join` file lists for `group` with the group's `keys` in etcd. If
+/// the VIPs have been changed or removed since the file was created, returns why the group must not
+/// be started.
 fn in_store(
     join: &JoinFile,
     installed: &BTreeMap<String, String>,
@@ -107,9 +111,9 @@ fn in_store(
     keys: &GroupKeys,
     progress: &Progress<'_>,
 ) -> Option<Outdated> {
-    // The VIPs in the `.join` file may differ from those in etcd on purpose, because the operator
-    // has changed them with `init --update`. That does not mean that the file is out of date. Other
-    // steps of `join` validate these changes, and mark the old VIPs as removed.
+    // Find the VIP changes that the operator has made to this group with `init --update`. A
+    // difference between the `.join` file and etcd is intended if one of them explains it. Other
+    // steps of `join` validate these changes and record them in etcd.
     let changes = (0..)
         .zip(&join.site.changes)
         .filter(|(_, change)| change.group == group.name);
@@ -134,18 +138,20 @@ fn in_store(
                 && progress.is_behind(host, position)
         })
     });
-    // Collect the VIPs that the other hosts have published in etcd. If an earlier group of the same
-    // name was removed, leave out those of the last leader: they belong to that earlier group.
+    // Collect the VIPs that the other hosts have published in etcd. Normally include those of the
+    // last leader. But if this group reuses the name of a removed group, that leader's VIPs may be
+    // left over from the removed group.
     let mut theirs = keys.named_addresses(tombstones::last_removal(join, &group.name).is_none());
     theirs.retain(|address| own.contains(address) || !keys.is_removed(*address));
     let has_changed = !theirs.is_empty() && theirs != own && !is_in_progress;
-    // If the group's VIPs have changed since the `.join` file was created, this machine needs a
-    // corrected config file. On a site where all machines use the same config file, the operator
-    // copies it from another machine. On other sites, each file is specific to its host, so `join`
-    // installs the old version and the operator edits it.
+    // If the group's VIPs have changed since the `.join` file was created, the operator must supply
+    // a corrected config file. How depends on the file layout:
     //
-    // A site may have been converted to identical config files after its setup. Neither the `.join`
-    // file nor etcd shows that, so also look at the files installed here.
+    // - If all machines use identical config files, the operator copies one from another machine.
+    // - Otherwise, `join` installs the file with the old VIPs, and the operator edits it.
+    //
+    // The operator may have switched to identical files after the setup. Neither the `.join` file
+    // nor etcd shows that, so also look at the files installed here.
     let shares_files =
         join.site.shares_files || installed.values().any(|text| files::is_shared(text));
     let (theirs, own) = (list(&theirs), list(&own));

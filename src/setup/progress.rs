@@ -1,9 +1,10 @@
-//! Applier: records in etcd which VIP changes this machine has applied, and checks a `.join` file
-//! against the other machines' records.
+//! Applier: tracks in etcd which machines have applied each removal or replacement of a VIP. The
+//! `join` command records this machine's progress, and checks its input file against the progress
+//! of the others.
 //!
-//! Within a group, the lock keeps the old and the new VIP on one host. But a VIP that is in two
-//! groups would have two leaders. A VIP may therefore move to another group only after all hosts of
-//! its previous group have recorded that they gave it up.
+//! Replacing a VIP within one group is safe, because the lock keeps the old and the new VIP on one
+//! host. But a VIP that is in two groups would have two leaders. A VIP may therefore move to
+//! another group only after all hosts of its previous group have recorded that they gave it up.
 
 use std::collections::BTreeMap;
 
@@ -57,8 +58,8 @@ impl<'a> Progress<'a> {
     /// Checks that the VIP changes listed in the `.join` file agree with those that the other
     /// machines have applied.
     ///
-    /// On a machine that is already installed, the file may lack the latest changes. On a new
-    /// machine it must have them all, or the machine could bring up a VIP that the others have
+    /// A file that lacks the latest changes is accepted on a machine that is already installed. It
+    /// is rejected on a new machine, which could otherwise bring up a VIP that the others have
     /// given up.
     pub(super) fn check_file(&self, is_new_machine: bool) -> anyhow::Result<()> {
         let is_other = |name: &str| self.join.neighbours().any(|other| other.name == name);
@@ -118,10 +119,11 @@ impl<'a> Progress<'a> {
     /// Returns another host that may not have applied the change at index `position`.
     fn host_behind(&self, position: usize, known: &Hosts, running: &Hosts) -> Option<String> {
         let change = &self.join.site.changes[position];
-        // A host that was dropped from the site may keep running until the operator runs
-        // `vip-elector leave` or `vip-elector retire` for it. These commands delete the host from
-        // the host lists in etcd, but only for groups that still exist. So search those groups'
-        // lists to see whether the host is really gone.
+        // Work out which hosts still exist. A host that the `.join` file no longer lists may keep
+        // running until the operator runs `vip-elector leave` or `vip-elector retire` for it. These
+        // commands delete the host's registration in etcd, but only in groups that still exist. So
+        // such a host counts as gone once it does not run, and none of the current groups has it
+        // registered.
         let groups = self.join.machine.groups.iter();
         let unretired = Vec::from_iter(groups.filter_map(|group| known.get(&group.name)).flatten());
         let stays = |host: &&String| self.machine(host).is_some() || unretired.contains(host);
@@ -140,8 +142,11 @@ impl<'a> Progress<'a> {
         self.join.site.all().find(|machine| machine.name == name)
     }
 
-    /// Returns the changes that a previous machine with this name had applied, but that are not in
-    /// the `.join` file.
+    /// Returns the VIP changes that etcd records as applied by this machine, but that the `.join`
+    /// file does not contain.
+    ///
+    /// There can be such changes if this machine replaces an earlier one of the same name. `join`
+    /// then undoes them in etcd.
     pub(super) fn reverted_changes(&self) -> &[Change] {
         let made = self.made.get(&self.join.machine.name);
         let made = made.map_or(&[][..], Vec::as_slice);

@@ -1,9 +1,12 @@
-//! Applier: starts this machine's daemons, except those that the operator has disabled or removed.
+//! Applier: enables and starts this machine's systemd services at the end of `join`, except those
+//! that the operator has disabled or removed.
 //!
-//! An operator may have stopped using a VIP by disabling its service, while the `.join` file still
+//! An operator may have given up a VIP by disabling its service, although the `.join` file still
 //! lists the VIP. Another server may have that IP address by now, so `join` must not start the
-//! service again. systemd cannot distinguish a disabled service from one that was never enabled, so
-//! [`STARTED`] lists the groups that `join` has already started once.
+//! service again.
+//!
+//! To systemd, a disabled service looks the same as one that was never enabled. So the file
+//! [`STARTED`] lists the groups that `join` has started before.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;

@@ -44,9 +44,10 @@ pub(super) fn text(site: &Site, group: &Group, machine_file: &str) -> String {
 /// needs no overrides.
 pub(super) fn local_text(site: &Site, own: &Group) -> Option<String> {
     let (common, mut text) = (common(site, own), String::new());
-    // Write `ip` to this host's override file only if a VIP has its own interface or label, since
-    // those may differ between hosts. Do not write it just because this host lists the VIPs in
-    // another order. The override would hide any later edit of `ip` in the shared file.
+    // Decide whether this host's override file must list the VIPs. Avoid that if possible, because
+    // an `ip` in the override file would hide any later edit of `ip` in the shared file. It is
+    // needed only if a VIP has its own interface or label, since those may differ between hosts. A
+    // different order of the VIPs is not reason enough.
     let lists_addresses = !is_plain(own) || !is_plain(&common);
     if lists_addresses && own.ip != common.ip {
         text += &line("ip", &own.ip.as_str().into());

@@ -64,8 +64,8 @@ pub(super) struct Machine {
 pub(super) struct JoinFile {
     pub(super) machine: Machine,
     pub(super) site: Site,
-    /// True if the etcd cluster is known to exist, so `join` must not bootstrap a new one. For
-    /// example, `init --update` sets this.
+    /// True if the etcd cluster is known to exist, as in every file from `init --update`. `join`
+    /// then does not bootstrap a new cluster, unless the operator passes `--first-time`.
     #[serde(default)]
     pub(super) has_cluster: bool,
     pub(super) certificate: String,

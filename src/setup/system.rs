@@ -1,4 +1,5 @@
-//! Applier: reads and writes files and runs programs on this machine, for the setup commands.
+//! Applier: the setup commands' access to the local machine. It reads and writes files, and runs
+//! programs such as `systemctl`.
 
 use std::collections::BTreeMap;
 use std::fs::{self, Permissions};

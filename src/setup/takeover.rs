@@ -1,9 +1,10 @@
-//! Applier: the part of `join` that takes the VIPs over from a running keepalived.
+//! Applier: the step of `join` that migrates the VIPs from a running keepalived to vip-elector.
 //!
-//! It requests that the host on which keepalived holds a VIP becomes the group's leader, so that
-//! vip-elector adds the VIP there as soon as keepalived stops. That is safe only once every other
-//! host has joined, because `join` verifies that keepalived is off on those hosts. The last `join`
-//! therefore performs this step.
+//! It requests a switchover to the host on which keepalived holds the VIP. vip-elector then adds
+//! the VIP on that same host as soon as keepalived stops.
+//!
+//! This is safe only if keepalived is off on all other hosts, which `join` verifies when it runs on
+//! each of them. So this step is left to the last machine that joins.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -83,8 +84,11 @@ pub(super) async fn prepare(
     Ok(true)
 }
 
-/// Finds the host on which keepalived holds each group's VIP. Fails if, for a group that has never
-/// had a leader, a host does not run the group yet or has not published its state.
+/// Returns, for each group that is being migrated, the host on which keepalived holds the VIP. A
+/// group that has already had a leader is skipped, unless keepalived holds its VIP on this host.
+///
+/// Fails if some host does not run one of these groups yet, or has not published the state needed
+/// to locate keepalived.
 async fn switchover_targets(
     join: &JoinFile,
     etcd: &Etcd<'_>,
@@ -129,11 +133,11 @@ fn statement_in(record: &Value) -> Option<Statement> {
     Some(Statement::read(record["not_leading"].as_str()?, &codes))
 }
 
-/// Returns the host on which keepalived holds the VIP. `reasons` has each host's published reason
-/// for not leading, which says whether keepalived runs there.
+/// Returns the host on which keepalived holds the VIP. `reasons` pairs each host with its published
+/// explanation of why it is not the leader, which includes whether keepalived runs there.
 ///
-/// Returns `None` if keepalived runs on several hosts, or if another program holds the VIP. A
-/// backup elsewhere might then add the VIP as well.
+/// Returns `None` unless keepalived runs on exactly one host, and that host has the VIP. Otherwise
+/// a keepalived backup could add the VIP at the same time as vip-elector.
 fn switchover_target<'a>(reasons: &[(&'a str, Statement)]) -> Option<&'a str> {
     let mut with_keepalived = reasons
         .iter()

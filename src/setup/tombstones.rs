@@ -4,8 +4,8 @@
 //!
 //! Machines may join with files of any age. An old file may say that a VIP was removed, although a
 //! later one has added it again. Each write therefore has a sequence number derived from the site's
-//! list of changes, and [`STEPS`] stores the highest number applied so far. No write is repeated,
-//! or undone by an older one. Daemons read only the tombstones, not these numbers.
+//! list of changes, and the counters below [`STEPS`] track how far the writes have got. No write is
+//! repeated, or undone by an older one. Daemons read only the tombstones, not these numbers.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -29,9 +29,11 @@ use crate::status::verdict::{HostReport, Kind, Reason};
 /// The etcd key prefix of the counters that keep `join` from repeating a write, or from overwriting
 /// a newer one.
 ///
-/// Each counter holds the sequence number of the last write that was applied. A group has one
-/// counter for each VIP that it has ever given up. Another counter, called `name`, guards the reset
-/// of the lock when a new group reuses a removed group's name.
+/// Each write has a sequence number, and its counter holds the lowest number that is still allowed.
+/// There are two kinds of counters:
+///
+/// - `GROUP/IP` guards the marker that says that this VIP was removed from the group.
+/// - `GROUP/name` guards the reset of the lock when a new group reuses a removed group's name.
 const STEPS: &str = "vip-elector-steps";
 
 /// The number of steps per transaction. etcd allows 128 operations in a transaction, including
@@ -45,11 +47,13 @@ pub(super) fn last_removal(join: &JoinFile, name: &str) -> Option<usize> {
     changes.rposition(|change| change.group == name && change.removed_group().is_some())
 }
 
-/// Updates etcd's markers for removed VIPs (tombstones), so that they match the VIP changes listed
-/// in this machine's setup file, `join`.
+/// Brings etcd up to date with the VIP changes listed in the `.join` file. A removed VIP gets a
+/// marker (tombstone) that keeps all hosts from adding it. A VIP that was added again loses its
+/// marker.
 ///
-/// Call this after this host has applied those changes. `first` is the index of the first change
-/// that the current run has applied.
+/// Call this after applying the changes to this host's config files. The changes before index
+/// `first` had been applied earlier. A VIP that one of those removed gets no marker if it is in use
+/// again, since the operator may have added it back manually.
 pub(super) async fn write(join: &JoinFile, etcd: &Etcd<'_>, first: usize) -> anyhow::Result<()> {
     let mut steps = Vec::new();
     for group in &join.machine.groups {
@@ -90,9 +94,11 @@ async fn is_in_use(
     }
     let keys = retry_briefly(async || GroupKeys::read(etcd, name).await).await?;
     Ok(match keys.leader() {
-        // If another host leads, the VIP is in use if that host may have it. If this host leads, as
-        // when an interrupted `join` is repeated, treat the VIP as unused: the local daemon is
-        // about to reload a config file that no longer lists it.
+        // If another host leads, the VIP counts as in use unless that host has published a list of
+        // VIPs without it.
+        //
+        // If this host leads, as when an interrupted `join` is repeated, the VIP counts as unused.
+        // The local daemon is about to reload a config file that no longer lists it.
         Some(host) => host != join.machine.name && Leader::of(&keys).may_have(address),
         // No host holds the lock. The VIP is still in use if the last leader listed it, since that
         // host may keep it after losing its session, or if a host that may lead next lists it.
@@ -100,11 +106,12 @@ async fn is_in_use(
     })
 }
 
-/// Undoes in etcd the VIP changes that only one machine had applied, after that machine has been
-/// replaced.
+/// Undoes the effects of `changes` in etcd. This is needed when the only machine that had applied
+/// these VIP changes has been replaced.
 ///
-/// This deletes the markers for the removed VIPs (tombstones), and the affected groups' counters
-/// that record which writes have been applied.
+/// It deletes the markers (tombstones) that keep hosts from adding the removed VIPs. It also
+/// deletes the affected groups' counters below `STEPS`, which would make later writes look like
+/// repetitions.
 pub(super) async fn revert_changes(etcd: &Etcd<'_>, changes: &[Change]) -> anyhow::Result<()> {
     let mut operations = Vec::new();
     for change in changes {
@@ -130,8 +137,11 @@ fn clear_tombstone(name: &str, address: IpAddr) -> Value {
     }})
 }
 
-/// Returns whether a removed VIP was added to the group again, in the `.join` file or manually in
-/// the installed config file. A shared config file is ignored, since it may be an outdated copy.
+/// Returns whether a VIP that was removed from the group `name` has since been added to it again.
+///
+/// The evidence is either the `.join` file, or a manual edit of the config file on this host. A
+/// config file that is identical on all hosts is not evidence, because this host's copy may be
+/// outdated.
 fn is_readded(join: &JoinFile, name: &str, address: IpAddr) -> bool {
     let mut listed = join
         .machine
@@ -181,8 +191,10 @@ fn forget_leader(name: &str, hosts: &[String]) -> Value {
 }
 
 /// Wraps `operation` in an etcd transaction that keeps it from being repeated or applied out of
-/// order. `number` is its sequence number. It is skipped if `subject` (a VIP or the group's name)
-/// has already had a write with that number or a higher one.
+/// order. The operation is skipped if one with the same or a higher sequence `number` was already
+/// applied.
+///
+/// `subject` selects the group's counter: it is a VIP, or the literal `name` (see `STEPS`).
 fn once(group: &str, subject: &str, number: usize, operation: &Value) -> Value {
     let key = format!("{STEPS}/{group}/{subject}");
     // Zero-pad the numbers, because etcd compares values bytewise. The write is in the failure
@@ -292,7 +304,8 @@ pub(super) enum Leader {
     /// The group has never had a leader, or its last leader has released the lock after removing
     /// its VIPs.
     Vacant,
-    /// A host holds the lock. Contains that host's VIPs, if it has published them.
+    /// The group has a leader. Contains the leader's VIPs, or `None` if it has not published them
+    /// in etcd.
     With(Option<Vec<IpAddr>>),
     /// The last leader's session ended without a release. That host may be dead, so a reply from
     /// the VIP may come from another machine.

@@ -1,5 +1,5 @@
-//! Applier: runs `status --check` at the end of `join`, to tell the operator whether a failover
-//! would work.
+//! Applier: runs `vip-elector status --check` as a child process at the end of `join`, to tell the
+//! operator whether a failover would work.
 
 use std::process::Command;
 

@@ -1,8 +1,10 @@
-//! Applier: applies the site's VIP changes that this machine has not applied yet.
+//! Applier: updates this machine's config files after the operator has removed or replaced VIPs
+//! with `init --update`. The `.join` file lists all such changes, and this module applies those
+//! that are new to this machine.
 //!
-//! Each change is appended to [`CHANGES`] as soon as it is done. An interrupted `join` therefore
-//! repeats at most one change, which is harmless, and a `.join` file from before a change cannot
-//! bring the old VIP back.
+//! Each change is appended to the file [`CHANGES`] as soon as it is done. An interrupted `join`
+//! therefore repeats at most one change, which is harmless. `join` also rejects a `.join` file that
+//! lacks a recorded change, so that an old file cannot bring a removed VIP back.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -64,8 +66,9 @@ impl<'a> Pending<'a> {
         }
     }
 
-    /// Returns each replacement VIP that this run writes into a shared config file, as
-    /// `(change index, group name, new VIP)`.
+    /// Returns the new VIPs that `join` is about to put in place of old ones, as
+    /// `(index in join.site.changes, group name, new VIP)`. Only groups whose config file is
+    /// identical on all machines are included.
     pub(super) fn new_addresses(&self) -> Vec<(usize, &'a str, IpAddr)> {
         let files = self.installed_afterwards();
         let changes = self.join.site.changes.iter().enumerate();
@@ -108,8 +111,12 @@ impl<'a> Pending<'a> {
         }
     }
 
-    /// Checks that the VIPs in the `.join` file are safe to use, and dry-runs the pending changes
-    /// on the installed config files. Returns the problems found.
+    /// Checks, without changing anything, whether `join` can go ahead with the VIPs in the `.join`
+    /// file. Returns the problems found.
+    ///
+    /// A VIP that moves between groups must have been given up by its old group, and a new VIP must
+    /// not be in use elsewhere. Each removal or replacement that this machine has yet to apply is
+    /// tried on a copy of the config file's text.
     pub(super) async fn problems(&self, etcd: &Etcd<'_>, new: &[Group]) -> Vec<String> {
         let mut texts = self.installed();
         let mut problems = Vec::new();
@@ -222,9 +229,11 @@ impl<'a> Pending<'a> {
                 && wanted.any(|address| address == vip.address)
             {
                 checks::interface(old, vip).await?;
-                // The new VIP is probed below, and a reply normally means that another machine uses
-                // it. But the reply may come from this group's own leader, if that host has already
-                // applied this change, or has not yet applied an earlier removal of the same VIP.
+                // The new VIP is probed below. A reply normally means that some other machine uses
+                // the address. But it may come from this group's own leader in two cases:
+                //
+                // - The leader has already switched to the new VIP.
+                // - The group had this VIP before, and the leader has not yet applied its removal.
                 let removed_at = earlier.iter().rposition(|previous| {
                     previous.group == change.group && previous.removed_vips().contains(&vip.address)
                 });
@@ -278,12 +287,12 @@ impl<'a> Pending<'a> {
                 continue;
             };
             let is_safe = match tokio::try_join!(Leader::read(etcd, name), etcd.running()) {
-                // The VIP is in use, and the group has no leader. That is normally safe, because a
-                // group's first leader waits until no machine answers for the VIP.
+                // Some machine answers for the VIP, and the group has no leader. That is normally
+                // safe, because a group's first leader waits until the VIP is silent.
                 //
-                // It is unsafe if the group was removed and created again, and some host still runs
-                // its daemon from before the removal. That daemon remembers the old group's leader,
-                // so it would add the VIP without waiting.
+                // But suppose that the group was removed and then created again under the same
+                // name. A host that has not applied the removal still runs its old daemon. That
+                // daemon remembers an earlier leader, so it would add the VIP without waiting.
                 Ok((Leader::Vacant, running)) => {
                     !is_reverted
                         && removal.is_none_or(|position| {
@@ -292,9 +301,9 @@ impl<'a> Pending<'a> {
                         })
                 }
                 Ok((leader, _)) => leader.may_have(address),
-                // etcd could not be read. Continue only if the site is being set up for the first
-                // time. etcd is then still empty, so it cannot contain keys from an earlier group
-                // of this name.
+                // etcd could not be read. That is acceptable only if the etcd cluster has never
+                // been up: this machine has no etcd data, and no other machine reports a working
+                // member. There can then be no keys left from an earlier group of this name.
                 Err(_) => !system::has_data() && etcd.served().await.is_empty(),
             };
             ensure!(
@@ -351,10 +360,11 @@ fn has(group: &str, text: &str, address: IpAddr) -> bool {
 /// Stops and disables a removed group's service, and moves its config file to a backup.
 async fn remove(change: &Change, text: Option<String>) -> anyhow::Result<()> {
     let (name, unit) = (&change.group, files::unit(&change.group));
-    // `text` is the group's config file, or `None` if no such file belongs to this site. If a file
-    // of that name exists nevertheless, it uses another store, so leave its service alone. If there
-    // is no file at all, still stop the service: the daemon may have kept running after its file
-    // was deleted.
+    // Leave the service alone if it belongs to an unrelated installation. That is the case if a
+    // config file of this name exists but uses another store, so that `text` is `None`.
+    //
+    // If there is no file at all, still stop the service. The daemon may have kept running after
+    // its file was deleted.
     if text.is_none() && system::has_configuration(name) {
         return Ok(());
     }

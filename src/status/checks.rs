@@ -47,7 +47,8 @@ pub(crate) struct Checks {
     /// advises a repair instead of waiting. `None` if this daemon does not track that.
     pub(crate) persistent_codes: Option<BTreeSet<String>>,
     pub(crate) certificates: Vec<Certificate>,
-    /// Problems with this host's access to the store. `unchecked` lists what could not be checked.
+    /// The problems that the checks have found with this host's access to the store. The next
+    /// field, `unchecked`, describes the checks that could not be carried out.
     pub(crate) reasons: Vec<Reason>,
     pub(crate) unchecked: Vec<String>,
     /// The subset of `reasons` that is caused by a server rather than by this host.
@@ -56,8 +57,8 @@ pub(crate) struct Checks {
     pub(crate) of_groups: BTreeMap<String, Vec<Reason>>,
     /// The VIPs that vip-manager has left on this host although another host leads, by group.
     pub(crate) stray_vips: BTreeMap<String, IpAddr>,
-    /// The messages of the Consul health checks that are in the `warning` state, by group. A
-    /// warning that causes a failover is not included.
+    /// Maps a group's name to the message of its Consul health check, if that check is in the
+    /// `warning` state. Warnings that cause a failover are left out.
     pub(crate) warnings: BTreeMap<String, String>,
     pub(crate) machine: Option<MachineId>,
     /// The active settings that hosts compare with each other, by group. `of_settings` lists
@@ -106,12 +107,12 @@ impl Checks {
 /// [`LONGEST_WARNING`].
 const LONG_LIFE_DAYS: u16 = 360;
 
-/// Returns the start of validity, in Unix seconds, for a certificate that `init` issues for `days`
+/// Returns the `notBefore` time, in Unix seconds, for a certificate that `init` issues for `days`
 /// days.
 ///
-/// These certificates are backdated to 1970, so their dates do not show the intended lifetime,
-/// which the expiry warning needs. A short-lived certificate therefore encodes it in the start
-/// time: a 30-day certificate starts 30 seconds after the epoch.
+/// `init` backdates its certificates to 1970. The expiry warning depends on a certificate's
+/// intended lifetime, which the dates then no longer show. So a lifetime below `LONG_LIFE_DAYS` is
+/// encoded in `notBefore`, as one second per day: 30 days become 1970-01-01 00:00:30.
 pub(crate) fn backdated_start(days: u32) -> u16 {
     u16::try_from(days)
         .ok()
@@ -119,12 +120,11 @@ pub(crate) fn backdated_start(days: u32) -> u16 {
         .unwrap_or(0)
 }
 
-/// Returns how long a certificate was meant to be valid. That is normally the time from `from` to
-/// `until`.
+/// Returns the intended lifetime of a certificate that is valid from `from` to `until`.
 ///
-/// Certificates issued by `vip-elector init` are backdated to 1970, so that difference is
-/// meaningless for them. A short-lived one stores its lifetime in its start time instead: a start
-/// 30 seconds after the epoch means 30 days. See [`backdated_start`].
+/// That is normally the difference between the two. But `vip-elector init` backdates its
+/// certificates to 1970, and encodes a short lifetime in `from` as one second per day. For example,
+/// 1970-01-01 00:00:30 means 30 days. See [`backdated_start`].
 fn life(from: SystemTime, until: SystemTime) -> Duration {
     let start = from
         .duration_since(SystemTime::UNIX_EPOCH)

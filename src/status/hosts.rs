@@ -21,11 +21,12 @@ const FORGET_AFTER: Duration = Duration::from_secs(24 * 60 * 60);
 /// candidates and witnesses.
 const MAX_HOSTS: usize = 2 * GroupRead::MAX_CANDIDATES;
 
-/// The minimum time for which a host must keep a role for the role to appear in the host's history.
-/// The role of leader always appears.
+/// A role that a host keeps for less than this is left out of the host's history, unless it is the
+/// role of leader.
 ///
-/// Briefer roles are artefacts. For example, a host's keys in the store change one at a time, and a
-/// leader that loses its session may carry on with its peers' support.
+/// Such brief roles are only intermediate states. For example, a host's keys in the store change
+/// one at a time. And a leader that loses its session seems to be gone for a moment, although it
+/// may carry on with its peers' support.
 const MIN_SHOWN_DURATION: Duration = Duration::from_secs(1);
 
 /// The maximum lengths, in bytes, of a stored host name and of a stored reason.
@@ -62,8 +63,9 @@ pub(crate) struct Host {
     /// The role that the host has registered in the store, such as standby or drained. Unlike
     /// `part`, this ignores who holds the lock.
     entry: HostState,
-    /// The values that the fields `part`, `since` and `already` had before the last role change.
-    /// They are restored if the host returns to its previous role within a second.
+    /// The host's previous role, when that role began, and whether that time is only our first
+    /// observation of it. These are restored if the host returns to that role within a second, so
+    /// that the brief change leaves no trace.
     before: (HostState, SystemTime, bool),
 }
 
@@ -255,7 +257,8 @@ impl Hosts {
 }
 
 /// Removes the host's latest role change from `changes` and returns it, if the host kept the new
-/// role for less than `MIN_SHOWN_DURATION`.
+/// role for less than `MIN_SHOWN_DURATION`. A change to leader, and the first observation of a
+/// host's role, are never removed.
 fn take_brief_change(
     changes: &mut VecDeque<HostChange>,
     host: &Host,

@@ -13,8 +13,8 @@ use super::{GroupReport, Role};
 pub(crate) enum Viewer<'a> {
     /// The daemon. Its election state is at least as recent as its last read of the lock.
     Daemon,
-    /// The caller is a CLI command that can reach the store. The fields hold what it has just read
-    /// there, along with the lock: the group's keys, and the state of each host.
+    /// The caller is a CLI command that has just read the store, so its data is fresh. Contains the
+    /// group's keys, and the state of each host.
     Command(&'a GroupRead, &'a [HostEvidence<'a>]),
     /// A command that cannot reach the store.
     CommandWithoutStore,
@@ -38,8 +38,9 @@ pub(crate) fn current_leader<'a>(
     let elected = daemon.and_then(|daemon| daemon.leader.as_deref());
     let daemon_of = |host: &str| daemon.filter(|daemon| daemon.value == host);
     match (viewer, lock) {
-        // Another host holds the lock. If the daemon reports no leader, as a standby does while it
-        // verifies the holder, use the name in the lock.
+        // The lock names another host. Prefer the leader that the daemon reports, but fall back on
+        // the name in the lock. A standby reports no leader while it is still verifying who holds
+        // the lock.
         (Viewer::Daemon, Some(LockState::Held { value, .. })) if daemon_of(value).is_none() => {
             elected.or(Some(value))
         }
@@ -55,10 +56,11 @@ pub(crate) fn current_leader<'a>(
             let owner = hosts.iter().find(|host| host.has_lock);
             let holder = owner.map_or(value.trim(), |host| host.value);
             let is_unresponsive = match daemon_of(holder) {
-                // The lock names this host as leader. Treat the group as leaderless only if the
-                // local daemon reports being a standby, and does so under the very session that
-                // holds the lock. With a different session, the report may just be stale because
-                // the daemon has only now gained or lost the lock.
+                // The lock names this host, so compare it with the local daemon's report. The group
+                // has no leader if the daemon is a standby although its own session holds the lock.
+                //
+                // If the daemon reports a different session, trust the lock. The daemon may have
+                // gained or lost the lock between the two reads.
                 Some(own) => {
                     own.role == Role::Standby && own.session.as_deref() == Some(by.as_str())
                 }

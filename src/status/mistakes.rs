@@ -25,7 +25,11 @@ pub(crate) const IF_CUT_OFF: &str = "check the host's cable, switch port and VLA
 pub(crate) const IF_UNANSWERED: &str = "check the leader's switch port, VLAN and firewall, and \
     the service on --service-port; or move the VIP with `vip-elector switchover`";
 
-/// The remedy if the hosts of a group have different VIPs configured.
+/// The advice to print if the hosts of a group have different VIPs configured. That is either a
+/// mistake, or a VIP change that has reached only some hosts.
+///
+/// During such a change, the leader must be reloaded last, after the standbys have checked that the
+/// new VIP is free.
 pub(crate) const IF_MISMATCHED: &str = "compare `ip` and `addresses` in the hosts' files; if you \
     are changing the VIP, install the new file on the other hosts and reload them, the leader \
     last and only once no standby reports the VIP as new";

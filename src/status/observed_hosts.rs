@@ -73,8 +73,10 @@ impl ObservedHosts {
         };
     }
 
-    /// Records the version of the leader's voter list (the peers that extend its lease) from
-    /// `read`. Returns whether that list or any host's role has changed.
+    /// Takes in a new `read` of the group's keys. Returns true if any host's role has changed, or
+    /// if the leader has published a new list of the peers that extend its lease.
+    ///
+    /// Only that list's version and start time are saved here. The roles are recorded by `update`.
     pub(super) fn record_entries(&mut self, read: &GroupRead) -> bool {
         let list = read.voters.as_ref();
         let list = list.and_then(|list| Some((list.voters.number, list.since.clone()?)));
@@ -93,8 +95,10 @@ impl ObservedHosts {
         is_known && self.hosts.is_new_leader(leader)
     }
 
-    /// Records changes of the leader and of the hosts' roles. `own` is a pair: this host's name,
-    /// and why it has stopped leading or cannot lead.
+    /// Records changes of the leader and of the hosts' roles.
+    ///
+    /// `own.0` is this host's name. `own.1` explains why this host is not leading, and is saved
+    /// with a change of its role.
     pub(super) fn update(
         &mut self,
         at: SystemTime,

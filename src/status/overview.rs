@@ -107,9 +107,9 @@ pub(crate) struct Details {
     pub here: String,
     /// Whether a failover would work.
     pub verdict: Verdict,
-    /// The problems that the verdict has found, with one item per root cause, the worst first. If
-    /// one of the verdict's notes has the same cause as a problem, it is moved from `verdict` into
-    /// that item.
+    /// The group's problems, with one item per root cause, the worst first. A minor finding (a
+    /// note) with the same cause as a problem is listed under that problem, and removed from
+    /// `verdict`.
     pub problems: Vec<Problem>,
     /// The group's hosts, sorted by name.
     pub hosts: Vec<HostDetails>,
@@ -297,8 +297,9 @@ impl Details {
             .extend(hosts.iter().filter_map(|host| host.why.clone()));
         let mut changes =
             Vec::from_iter(group.observed_hosts.hosts().changes().map(ChangeLine::from));
-        // Shorten the reasons that repeat text which the page already shows. Only this host's
-        // reasons need that, since only they include a health check's output.
+        // Each role change comes with an explanation, which can quote a health check's whole
+        // output. Drop or shorten the explanation if the status page already shows that text. Only
+        // this host's own explanations contain such output.
         let newest_first = changes.iter_mut().rev();
         for change in newest_first.filter(|change| change.host == group.about.value) {
             change.why = change.why.take().and_then(|why| shown.add_if_new(&why));

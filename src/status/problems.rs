@@ -27,8 +27,12 @@ impl From<&Reason> for Problem {
     }
 }
 
-/// Groups a verdict's reasons into problems, the worst first. Notes that belong to one of the
-/// problems are moved out of the verdict.
+/// Converts a verdict into the boxes that the status page shows, one `Problem` per root cause, the
+/// worst first.
+///
+/// Each of `verdict.reasons` goes into a box. The minor findings in `verdict.notes` never get a box
+/// of their own. Those that are related to a box are moved into it, and the rest stay in the
+/// verdict.
 pub(super) fn take_problems(verdict: &mut Verdict) -> Vec<Problem> {
     let mut faults: Vec<Vec<Reason>> = Vec::new();
     for reason in &verdict.reasons {
@@ -51,8 +55,11 @@ pub(super) fn take_problems(verdict: &mut Verdict) -> Vec<Problem> {
     problems.collect()
 }
 
-/// Adds `reason` to the first fault that has a reason with the same code or machine.
-/// Returns whether there was such a fault.
+/// Adds `reason` to the first list in `faults` that contains a related reason, and returns whether
+/// there was one.
+///
+/// Each list collects the reasons that have one root cause. Two reasons count as related if they
+/// have the same `code`, or name the same `machine`.
 fn add_to_related(faults: &mut [Vec<Reason>], reason: &Reason) -> bool {
     let is_related = |other: &Reason| {
         other.code == reason.code || other.machine.is_some() && other.machine == reason.machine

@@ -1,7 +1,9 @@
-//! Pure: the states that a host reports to other processes, both as codes and as sentences.
+//! Pure: the states, such as "drained", that a host reports to other processes. Each is sent both
+//! as a code and as a sentence.
 //!
-//! Version 0.8 sends only the sentence, and searches it for fixed phrases. So this version sends
-//! both, and must keep those phrases in its sentences. Only [`Statement::read`] searches for them.
+//! Version 0.8 has no codes, and recognises a state by a fixed phrase in the sentence. So our
+//! sentences must keep those phrases. We must also look for them in what 0.8 sends, which only
+//! [`Statement::read`] does.
 
 use vip_core::election::target::Blocker;
 

@@ -22,10 +22,11 @@ impl Roster {
     /// running but not registered. `read` holds the group's keys, and `own` is this host's name.
     pub(crate) fn of(read: &GroupRead, own: &str) -> Self {
         let known: BTreeSet<&String> = read.known.iter().map(|entry| &entry.value).collect();
-        // Find the hosts that are certainly running. Use only the keys of candidates and witnesses,
-        // which the store deletes when a host's session ends. A key below `members/` stays after
-        // its host has stopped. If it counted as running, a host that an operator has just retired
-        // would be registered again.
+        // Find the hosts that are certainly running. These are the candidates and witnesses, whose
+        // keys the store deletes when their sessions end.
+        //
+        // Ignore the keys below `members/`, which outlive their daemons. Otherwise a stopped host
+        // that an operator has just retired would look like a new host, and be registered again.
         let live: BTreeSet<&String> = read
             .candidates
             .iter()

@@ -94,9 +94,8 @@ pub struct Snapshot {
     pub held: bool,
     /// Whether another program has added the VIP on this host.
     ///
-    /// The election's status contains the same information, but with gaps: there, it is reset
-    /// whenever the VIP's desired state changes, until the kernel has been read again. This field
-    /// keeps its value during those gaps.
+    /// The field `status` also has this fact, but forgets it whenever the VIP's desired state
+    /// changes, until the kernel has been read again. This copy stays set in the meantime.
     pub(crate) has_foreign_address: bool,
     /// Whether keepalived runs on this host. Checked only while another program or machine has the
     /// VIP, and otherwise false.
@@ -118,8 +117,10 @@ pub struct Snapshot {
     /// What the group's probes have found out about other machines that use its VIPs. The status
     /// code only reads this.
     pub(crate) others: Arc<Mutex<OtherMachines>>,
-    /// Whether this host's health checks pass. Kept separately because the election's status hides
-    /// the result while the host is drained, or cannot read whether it is drained.
+    /// Whether this host's health checks pass.
+    ///
+    /// `status.health` does not always show that. It reports the drain instead while the host is
+    /// drained, and also hides the result while the daemon cannot read whether the host is drained.
     pub(crate) passes_checks: bool,
     /// The highest value of `term` that this host has had. A new term must exceed it.
     highest_term: u64,

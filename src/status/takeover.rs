@@ -22,14 +22,14 @@ pub struct Obstacles {
     pub setting: Option<&'static str>,
     /// Why the nftables fence, which mutes a VIP when its lease ends, is currently unavailable.
     pub no_fence: watch::Receiver<Option<String>>,
-    /// Whether the store's raft leader runs on this host. If so, a failover after this host dies
-    /// takes longer, because the store's servers must first elect a new raft leader.
+    /// Whether the store's raft leader runs on this host. If this host then dies, the failover
+    /// takes longer, because the store must first elect a new raft leader.
     pub hosts_raft_leader: Arc<AtomicBool>,
 }
 
 impl Obstacles {
-    /// Returns why fast takeover is unavailable on this host. If both apply, a lack of fencing is
-    /// reported in preference to a setting that disables it.
+    /// Returns what rules out fast takeover on this host, if anything. That is either the nftables
+    /// fence being unavailable, or a configuration setting. If both apply, the fence is reported.
     fn first(&self) -> Option<String> {
         let no_fence = self.no_fence.borrow().clone();
         no_fence.or_else(|| self.setting.map(str::to_owned))
@@ -57,7 +57,7 @@ pub(crate) fn setting(
     ShortLeaseObstacle::of(config, group, !has_too_many_groups).map(name_setting)
 }
 
-/// Returns the text by which reports explain a setting that rules out fast takeover.
+/// Describes, for status messages, a setting that rules out fast takeover.
 pub(crate) const fn name_setting(obstacle: ShortLeaseObstacle) -> &'static str {
     match obstacle {
         ShortLeaseObstacle::NoKernelLease => "--kernel-lease=off",

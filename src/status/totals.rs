@@ -41,7 +41,8 @@ impl Totals {
         totals
     }
 
-    /// Borrows the sums in the same form as a single group's counters.
+    /// Returns references to the summed counters, so that the metrics code can treat them like the
+    /// counters of a single group.
     pub(crate) const fn counted(&self) -> Counted<'_> {
         Counted {
             group: None,

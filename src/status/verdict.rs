@@ -48,8 +48,8 @@ pub(crate) fn evaluate(facts: &VerdictFacts<'_>) -> Verdict {
     verdict
 }
 
-/// Computes the verdict, and leaves it to the caller to withhold repair advice for problems that
-/// may be transient.
+/// Does the work of `evaluate`, except for its last step. That step replaces the repair advice with
+/// "check again" for problems that are new and may be transient.
 fn evaluate_without_delay(facts: &VerdictFacts<'_>) -> Verdict {
     let mut verdict = Verdict::default();
     if let Some(daemon) = facts.daemon {
@@ -60,9 +60,9 @@ fn evaluate_without_delay(facts: &VerdictFacts<'_>) -> Verdict {
         verdict.unchecked.clone_from(&own.unchecked);
     }
     if let Some(why) = facts.store_error {
-        // If the store is unreachable while this host still runs keepalived, report only the next
-        // setup step. Other problems would be mere symptoms of the missing store, or of probing a
-        // VIP that this host has itself.
+        // Early in a migration, keepalived still holds the VIP on this host and the store is not up
+        // yet. In that state, report only the next setup step. Any other problem would be a false
+        // alarm, caused by the missing store or by keepalived having the VIP here.
         if let Some(reason) = setup_hints::without_store(facts, why) {
             return Verdict::of(reason);
         }
@@ -103,8 +103,8 @@ fn evaluate_without_delay(facts: &VerdictFacts<'_>) -> Verdict {
         }
     };
     // If we cannot tell whether the VIP is up, return `Unknown` without checking the store. A store
-    // problem would turn the result into `AtRisk`, which wrongly tells the operator that the VIP is
-    // up.
+    // problem would raise the state to `AtRisk`, which is defined as "the VIP is up, but would not
+    // survive a failure". We cannot claim that here.
     let is_unknown = |reason: &Reason| reason.state == State::Unknown;
     let may_be_unserved = facts.patroni.is_some() || facts.leader.is_none();
     if takeover.is_none() && may_be_unserved && verdict.reasons.iter().any(is_unknown) {
@@ -118,8 +118,8 @@ fn evaluate_without_delay(facts: &VerdictFacts<'_>) -> Verdict {
     verdict.conclude(takeover.filter(|_| outlives_leader))
 }
 
-/// Adds the problems of the hosts in a group that has a leader. Returns the estimated failover
-/// time, or `None` if there is no standby.
+/// Checks the hosts of a group that has a leader, and adds their problems to `verdict`. Returns the
+/// estimated failover time, or `None` if there is no standby.
 fn evaluate_with_leader(
     facts: &VerdictFacts<'_>,
     election: Election<'_>,

@@ -1,4 +1,4 @@
-//! Applier: queries systemd units through `systemctl show`.
+//! Applier: runs `systemctl show` to read the state and settings of systemd units.
 
 use std::path::Path;
 

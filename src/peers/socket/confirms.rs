@@ -13,8 +13,9 @@ use nix::sys::socket::MsgFlags;
 use vip_base::lock::lock;
 use vip_core::election::candidate::GroupRead;
 
-/// The peers known to be reachable. A peer is added when it replies to a heartbeat, and removed
-/// when we next send to it.
+/// The peers for which our next datagram will carry `MSG_CONFIRM`, which tells the kernel that the
+/// peer is reachable. A peer is added when it replies to a heartbeat, and removed when we next send
+/// to it.
 #[derive(Debug, Default)]
 pub(super) struct Confirms(Mutex<BTreeSet<IpAddr>>);
 

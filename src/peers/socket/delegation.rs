@@ -28,11 +28,11 @@ impl Delegation {
         self.is_delegated
     }
 
-    /// Returns whether automatic heartbeat replies are on, in which case the group's task need not
-    /// be woken.
+    /// Decides whether a heartbeat from the leader is handled automatically. Returns true if so,
+    /// and false if the group's task must be woken to handle it.
     ///
-    /// While they are on, this also records the heartbeat as answered, unless `request_id` is 0 (no
-    /// reply wanted).
+    /// An automatically handled heartbeat is recorded as answered, unless its `request_id` is 0,
+    /// which means that the leader wants no reply.
     pub(super) const fn answer(&mut self, request_id: u64, came_at: Timestamp) -> bool {
         if self.is_delegated && request_id != 0 {
             self.is_used = true;
@@ -50,8 +50,9 @@ impl Delegation {
         self.answered_at
     }
 
-    /// Turns off automatic heartbeat replies. Returns true if any were sent, which matters because
-    /// each reply is a promise not to take the lock for one lock-delay.
+    /// Turns off automatic heartbeat replies. Returns true if any were sent since the last call.
+    /// The group must know that, because each reply is a promise not to take the lock for one
+    /// lock-delay.
     pub(super) fn take_back(&mut self) -> bool {
         self.is_delegated = false;
         std::mem::take(&mut self.is_used)

@@ -33,7 +33,8 @@ const MAX_QUERIES: usize = 2 * GroupRead::MAX_CANDIDATES;
 pub struct Inbox {
     pub(super) socket: PeerSocket,
     pub(super) inside: Arc<InboxState>,
-    /// This inbox's key in `audiences`.
+    /// This inbox's serial number, which is its key in `audiences`. Inboxes are numbered separately
+    /// for each signing secret.
     pub(super) number: u64,
     pub(super) audiences: Arc<Mutex<Audiences<Weak<InboxState>>>>,
     pub(super) listens_to: Option<SessionId>,
@@ -282,12 +283,16 @@ impl Inbox {
 
     /// Returns whether [`next_update`](Self::next_update) will report it when the heartbeats of
     /// `leader` stop. If not, the caller must detect that with its own timer.
+    ///
+    /// The report is meant for groups that sleep through heartbeats. A group that is woken for
+    /// every heartbeat can simply restart its timer each time.
     pub fn reports_silence_of(&self, leader: &SessionId) -> bool {
         let sleeps = !self.inside.is_prompt || lock(&self.inside.delegation).is_delegated();
         let beats = lock(&self.heartbeats);
         // A leader whose lease has expired keeps sending heartbeats, but with `vouch_request: 0`.
-        // It may need replacing even though it never goes silent. The socket only detects silence,
-        // so the group has to run its own timer.
+        // It may need replacing even though it never goes silent, and the socket detects only
+        // silence. So the group must then use its own timer. This does not apply in a process with
+        // many groups, where `is_prompt` is false.
         let counts = |beat: &LatestHeartbeat| {
             let message = beat.received.datagram.message;
             !self.inside.is_prompt

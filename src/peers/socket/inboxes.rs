@@ -55,7 +55,8 @@ pub(super) struct SharedInboxes {
 #[derive(Debug)]
 pub(super) struct LatestHeartbeat {
     pub(super) received: Received,
-    /// When a heartbeat from this leader last woke the groups' tasks. Not every heartbeat does.
+    /// When a heartbeat from this leader was last passed on to all of its standby groups in this
+    /// process. To save CPU time, that happens at most twice per heartbeat timeout.
     pub(super) woken_at: Timestamp,
     /// Whether the groups have been notified that the leader's next heartbeat is overdue.
     pub(super) is_missed: bool,
@@ -93,10 +94,11 @@ impl SharedInboxes {
         }
     }
 
-    /// Stores a heartbeat that the groups share, and wakes those that must process it.
+    /// Stores a heartbeat from a leader, and wakes the tasks of the groups that must process it.
     ///
-    /// Returns the groups that were not woken because the socket replies for them. Each comes with
-    /// a flag that is true if the group replies to every heartbeat, rather than only to some.
+    /// A group that has turned on automatic replies is not woken. Such groups are returned, so that
+    /// the caller can send their reply. Each item is `(group, is_prompt)`, where `is_prompt` is
+    /// true if the group replies to every heartbeat.
     pub(super) fn put_heartbeat(&mut self, received: Received) -> Vec<(GroupId, bool)> {
         let (leader, message, at) = (
             received.datagram.leader.clone(),
@@ -138,9 +140,9 @@ impl SharedInboxes {
         }
         match received.datagram.message {
             Message::Heartbeat { .. } => 0,
-            // A peer asks about a leader, and no group here is a standby of that leader. So the
-            // leader must be this process. Standbys send this query to the leader when they cannot
-            // reach its VIP.
+            // A standby that cannot reach the VIP sends a `LeaderQuery` to the leader itself. In
+            // that case no group here is subscribed to that leader's heartbeats. Offer the query to
+            // all groups, except in a process with many groups, where `is_prompt` is false.
             Message::LeaderQuery
                 if self
                     .listening_to(&received.datagram.leader)

@@ -52,9 +52,10 @@ impl Listeners {
         inside.hosts.insert((contact.address, contact.secret), now);
     }
 
-    /// Sets the hosts that receive this host's lists of client connections, discarding the previous
-    /// set. This is for callers that track their peers themselves, rather than through
-    /// `record_heartbeat`.
+    /// Replaces the set of hosts to which this host sends the list of its VIP's TCP connections.
+    ///
+    /// This is for Patroni mode, which tracks its peers itself. In an election, `record_heartbeat`
+    /// fills the set instead.
     pub(crate) fn replace(
         &self,
         now: Timestamp,
@@ -69,8 +70,8 @@ impl Listeners {
         };
     }
 
-    /// Returns the session ID that this host last used as leader, and the recent recipients of its
-    /// heartbeats. Returns `None` if there are no recent recipients.
+    /// Returns the session ID under which this host last sent heartbeats, and their recent
+    /// recipients. Returns `None` if there are no recent recipients.
     pub(crate) fn now(&self, now: Timestamp) -> Option<(SessionId, Vec<Contact>)> {
         let mut inside = lock(&self.inside);
         inside.hosts.retain(|_, at| now.since(*at) < RETENTION);

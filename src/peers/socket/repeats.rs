@@ -28,12 +28,13 @@ pub(super) struct Repeat {
 }
 
 impl Repeat {
-    /// Replaces the periodically sent heartbeat with `datagram`, but keeps the shortest heartbeat
-    /// timeout that any group has recently sent.
+    /// Replaces the periodically sent heartbeat with `datagram`. Several groups share this
+    /// heartbeat, so it keeps the shortest heartbeat timeout that any of them has recently asked
+    /// for.
     ///
-    /// A peer that wants to shut down keeps replying while the timeout is short, because a leader
-    /// with a short lease depends on its replies. If one group could raise the shared timeout, the
-    /// peer would stop while another group still needs it.
+    /// A short timeout tells a peer that the leader has a short lease, and depends on the peer's
+    /// replies. A peer that wants to shut down therefore waits until the timeout is raised. If one
+    /// group could raise it alone, the peer would stop while another group still needs it.
     pub(super) fn update(&mut self, now: Timestamp, mut datagram: Datagram) {
         let message = (self.datagram.message, &mut datagram.message);
         if let (

@@ -68,9 +68,12 @@ impl Vouching {
         known.map_or_else(|| Key::new(secret), |(key, ..)| key.clone())
     }
 
-    /// Prepares a heartbeat that requests a reply, and starts accepting replies from its receiver.
-    /// Returns a copy whose request ID is XORed with a random mask, so that it cannot be guessed.
-    /// Returns `None` for any other datagram.
+    /// Prepares an outgoing heartbeat that requests a reply from the host whose secret is `to`.
+    ///
+    /// Returns a copy in which the request ID is XORed with a random mask, so that it cannot be
+    /// guessed. Also remembers that host's `key`, which is needed to verify the reply.
+    ///
+    /// Does nothing and returns `None` if `datagram` is not a heartbeat, or requests no reply.
     pub(super) fn prepare_request(
         &self,
         to: Secret,
@@ -165,9 +168,12 @@ impl PeerSocket {
         Arc::clone(&self.vouching.hosts_raft_leader)
     }
 
-    /// Sends the reply to a heartbeat for several groups, without waking their tasks. Each item of
-    /// `groups` is `(group, is_prompt)`, where `is_prompt` means that the group replies to every
-    /// heartbeat, not just to some.
+    /// Sends the automatic reply to a leader's heartbeat, so that the tasks of `groups` need not be
+    /// woken to send it.
+    ///
+    /// Each item of `groups` is `(group, is_prompt)`. The flag tells the leader to expect a reply
+    /// to every heartbeat. It applies to a whole datagram, so groups with and without it are sent
+    /// separately.
     pub(super) fn vouch_by_proxy(
         &self,
         key: &Key,
@@ -208,17 +214,17 @@ impl PeerSocket {
 }
 
 impl Inbox {
-    /// Makes the socket's task reply to the leader's heartbeats for this group. The group's task is
-    /// then not woken for heartbeats until it calls [`revoke_delegation`](Self::revoke_delegation).
+    /// Turns on automatic replies to the leader's heartbeats. The socket's task then sends them,
+    /// and heartbeats do not wake this group's task until it calls
+    /// [`revoke_delegation`](Self::revoke_delegation).
     ///
-    /// This only has an effect if the group shares its heartbeats with other groups in this
-    /// process.
+    /// This has no effect on an inbox from `PeerSocket::open`, which always receives every
+    /// heartbeat.
     pub fn delegate_vouching(&self) {
         lock(&self.inside.delegation).delegate();
     }
 
-    /// Stops the socket from replying to heartbeats on the group's behalf. Returns whether it has
-    /// replied to any.
+    /// Turns off automatic heartbeat replies. Returns true if any were sent since the last call.
     #[must_use]
     pub fn revoke_delegation(&self) -> bool {
         lock(&self.inside.delegation).take_back()
@@ -235,8 +241,11 @@ impl Inbox {
         self.is_leaving = true;
     }
 
-    /// Replies to the heartbeat from `to` with a promise not to take the lock. `request_id` is
-    /// echoed from that heartbeat. Replies of groups that share a secret are batched.
+    /// Replies to a heartbeat from the leader at `to`, echoing its `request_id`. The reply is a
+    /// promise that this host will not take the group's lock for one lock-delay.
+    ///
+    /// If one heartbeat serves several groups in this process, the reply is delayed by `GATHER`, so
+    /// that their replies can go into one datagram.
     pub fn vouch(&self, to: SocketAddr, request_id: u64) {
         let (group, is_prompt) = (self.inside.group, self.inside.is_prompt && !self.is_leaving);
         if self.interval.is_none() {

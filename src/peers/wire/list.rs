@@ -22,7 +22,8 @@ use vip_core::election::session::SessionId;
 
 use super::{ID, Key, MAGIC, SIGNATURE, SecretId, Signed, VERSION, hmac, take, uuid};
 
-/// The maximum size in bytes of one datagram of a list, chosen to avoid IP fragmentation.
+/// The maximum size in bytes of one datagram of a connection list. Every network can carry this
+/// much without IP fragmentation.
 pub const LONGEST: usize = 1200;
 
 /// The maximum number of connections listed for one VIP.

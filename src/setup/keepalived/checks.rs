@@ -182,9 +182,11 @@ impl<'a> Scripts<'a> {
         });
         process.note("converted to a `health-command`; for a systemd service, use `health-unit`, which does not need root");
         self.need_root(process);
-        // keepalived always runs a process check, so always convert it. (A tracked script with a
-        // weight, in contrast, may be ignored.) The check's weight is another matter: a weight that
-        // is set on a sync group has no effect if one of the group's instances has priority 255.
+        // Decide whether keepalived applies the weight of this process check. It does not if the
+        // check is tracked by a `vrrp_sync_group` in which some instance has priority 255.
+        //
+        // Either way, the check itself is converted. keepalived never ignores a process check,
+        // whereas it may ignore a script that has a weight.
         let is_weighted = weight.is_set && (is_instance(part) || !self.has_owner());
         Some(
             Check {
@@ -244,8 +246,11 @@ impl<'a> Scripts<'a> {
         ))
     }
 
-    /// Returns whether keepalived applies the check's weight; `None` if the weight makes keepalived
-    /// ignore the check entirely.
+    /// Determines how keepalived treats a tracked script or interface:
+    ///
+    /// - `Some(true)`: the check's weight adjusts the host's priority.
+    /// - `Some(false)`: no weight applies, so a failing check disqualifies the host.
+    /// - `None`: keepalived ignores the whole check, because a weight is not allowed here.
     fn is_weighted(&self, part: &Directive, line: &Directive, weight: Weight) -> Option<bool> {
         if !is_instance(part) {
             return Some(weight.is_set && !self.has_owner());

@@ -195,8 +195,11 @@ impl Directive {
         }
     }
 
-    /// Adds a note or warning for any words that were not converted. An unknown directive is
-    /// reported as lost functionality.
+    /// Tells the operator about any part of this keepalived directive that the import has not
+    /// handled.
+    ///
+    /// A directive that is known to be harmless to drop gets a note. An unknown directive, or extra
+    /// words after a known one, get a warning. An unfilled template placeholder is an error.
     fn report_unused_words(&self) {
         let (name, advice) = (self.name(), self.advice());
         match self.taken.get() {

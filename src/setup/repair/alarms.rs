@@ -1,5 +1,5 @@
-//! Applier: handles and clears etcd's alarms (`NOSPACE` and `CORRUPT`). While an alarm is active,
-//! no member accepts writes.
+//! Applier: repairs the causes of etcd's alarms, a full database (`NOSPACE`) or damaged data
+//! (`CORRUPT`), and then clears the alarms. While an alarm is active, no member accepts writes.
 
 use anyhow::{Context, bail, ensure};
 use serde::Deserialize;

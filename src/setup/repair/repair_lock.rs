@@ -1,7 +1,8 @@
 //! Applier: a lock in etcd that lets only one machine at a time replace its etcd member.
 //!
-//! A member whose data was deleted looks healthy as long as it runs. Without the lock, two such
-//! machines could each count the other towards the quorum, and stop their members at the same time.
+//! A member whose data was deleted still takes part in the quorum for as long as it runs. Without
+//! the lock, repairs on two such machines could each count on the other's member, and stop their
+//! own at the same time. etcd would then lose its quorum.
 
 use anyhow::{Context, ensure};
 use base64::prelude::{BASE64_STANDARD, Engine};

@@ -38,12 +38,12 @@ impl Snapshot {
         self.held && !lock(&self.others).leaves_out(address)
     }
 
-    /// Returns the VIPs that this host should record in the store as served by the group. These are
-    /// the VIPs that are up, and are not yet recorded as served or as removed.
+    /// Returns the VIPs that this host should now record in the store as served by the group. These
+    /// are the VIPs that are up, and are not yet recorded as served or as removed.
     ///
-    /// A leader records its own VIPs. A standby normally records none. The exception is a leader
-    /// whose report shows that it adds new VIPs without probing them first. Such a leader may not
-    /// write the records, so the standby writes them instead.
+    /// Normally only the leader writes these records. But a leader that adds new VIPs without
+    /// probing them first might not keep such records at all. If the leader's status report shows
+    /// that it is of that kind, the standbys write the records for it.
     pub(crate) fn unrecorded_addresses(&self) -> Vec<IpAddr> {
         let Some(read) = self.entries.as_deref() else {
             return Vec::new();
@@ -69,18 +69,24 @@ impl Snapshot {
         held
     }
 
-    /// Returns the newly configured VIPs that this host has yet to record in the store as "not
-    /// served". Such a record tells the other hosts that the VIP is configured, but that the group
-    /// has not brought it up.
+    /// Returns the VIPs that this host should now record in the store as not served by the group.
+    /// There are two kinds:
+    ///
+    /// - VIPs that the store still lists as served, but that this leader's config file no longer
+    ///   has.
+    /// - Newly configured VIPs that another machine uses. The record keeps a host that starts later
+    ///   from assuming that they are safe to add.
     pub(crate) fn unserved_addresses(&self) -> Vec<IpAddr> {
         let others = lock(&self.others);
         let new = others.new_addresses();
         [&new.unserved[..], &new.contested].concat()
     }
 
-    /// Returns whether the store must track which of the group's VIPs are in service. Tracking
-    /// starts when a new VIP is configured, and continues for as long as the store has such
-    /// records.
+    /// Returns whether the store must record which of this group's VIPs are in service, even in a
+    /// daemon that has too many groups to record that for all of them.
+    ///
+    /// It must if this host has a newly configured VIP, or if such records already exist and need
+    /// to be kept up to date.
     pub(crate) fn has_changed_addresses(&self) -> bool {
         !lock(&self.others).new_addresses().all.is_empty()
             || self.entries.as_deref().is_some_and(has_records)
@@ -97,8 +103,9 @@ impl Snapshot {
             return Vec::new();
         };
         let mut named = read.vips.of(&holder.session).to_vec();
-        // The leader publishes all of its configured VIPs, even new ones that it has not added yet.
-        // The store records those new VIPs as "not served", so use the records to filter them out.
+        // `named` has all VIPs in the leader's configuration, including new ones that the leader
+        // has not added yet. Leave those out. The store has a record for each that marks it as not
+        // in service.
         if named.len() > 1 {
             named.retain(|address| was_held(read, *address) != Some(false));
         }

@@ -29,7 +29,9 @@ impl GroupReport {
 }
 
 impl Snapshot {
-    /// Returns the group's report, without the verdict and the host report.
+    /// Builds the group's part of `/status` from this snapshot alone. The fields `verdict` and
+    /// `host_report` are left `None`, because they also need the results of the daemon's periodic
+    /// checks.
     pub(super) fn plain_report(&self, now: Timestamp) -> GroupReport {
         let About {
             group,

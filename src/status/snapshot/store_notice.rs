@@ -49,9 +49,10 @@ impl Snapshot {
         }
     }
 
-    /// Returns a problem for the verdict if the leader has recently notified this host that it
-    /// cannot reach the store, while this host can. The problem lasts for three notification
-    /// intervals, so that one lost datagram does not clear it.
+    /// Reports a problem if the leader has lost access to the store, but this host has not.
+    ///
+    /// The leader announces that by UDP every `NOTICE_INTERVAL`. Each announcement counts for three
+    /// intervals, so that one lost datagram does not clear the problem.
     pub(super) fn of_store_notice(&self, now: Timestamp) -> Option<Reason> {
         let (session, at) = self.last_store_notice.as_ref()?;
         let leader = self.status.holder.as_ref()?;

@@ -76,8 +76,8 @@ impl Snapshot {
         }
     }
 
-    /// Records the keys below the trigger key. Returns whether the host reports or the registered
-    /// hosts have changed since the previous read.
+    /// Saves a new read of the group's keys in the store. Returns true if a host's status report,
+    /// or the list of the group's hosts, differs from the previous read.
     fn record_entries(&mut self, group: &GroupRead) -> bool {
         self.candidates = Some(group.candidates.len());
         let ready = group.candidates.iter();

@@ -164,11 +164,11 @@ impl Snapshot {
         rest
     }
 
-    /// Returns whether this host can only wait, because the leader has lost its lock but may still
-    /// serve the VIP.
+    /// Returns whether this host faces a long wait before it may take over, because the previous
+    /// leader has lost its lock but may still serve the VIP.
     ///
-    /// This is false if this host is extending that leader's lease, or is about to take over.
-    /// `status` is the status that is about to be published.
+    /// Returns false if a takeover is imminent, or if this host is itself extending that leader's
+    /// lease. `status` is newer than `self.status`, and is about to replace it.
     pub(crate) fn waits_for_lost_leader(&self, status: &Status) -> bool {
         let terms = &self.about.lease_params;
         let is_guarded = matches!(self.lock, Some(LockState::Abandoned { list: Some(_), .. }));
@@ -190,8 +190,11 @@ impl Snapshot {
         self.status.problem.is_none() && (is_standby || self.leader() == Some(host))
     }
 
-    /// Returns this host's serialized report if it should be written to the store, because the
-    /// stored one differs or is due for renewal.
+    /// Returns this host's status report as JSON, if it is time to write it to the store for the
+    /// other hosts to read.
+    ///
+    /// That is the case if its content has changed. An unchanged report is also rewritten
+    /// periodically, because readers distrust an old one.
     pub(crate) fn report_to_write(&self, now: Timestamp, checks: &Checks) -> Option<Vec<u8>> {
         // The report is stored below the trigger key, which could be another program's. So write
         // only once the group has a leader and this host is the leader, a candidate or a witness.
@@ -201,10 +204,12 @@ impl Snapshot {
             self.role == Role::Leader || live.any(|host| host.session == *session)
         });
         let stored = HostReport::stored(entries, &self.about.value);
-        // A drained or unfit host normally writes no report. It may write one to announce that
-        // vip-manager has left the VIP on it, or to withdraw that announcement. It must still be
-        // sure that the trigger key is not another program's. So the store must already contain its
-        // earlier report, or its registration below `hosts/`.
+        // A drained or unfit host normally writes no report. The exception is to announce that
+        // vip-manager has left the VIP on this host, or to withdraw that announcement.
+        //
+        // A mistyped trigger key could belong to another program, whose keys we must not touch. So
+        // write only if the store shows that this host has been in the group before, by an earlier
+        // report or by a key below `hosts/`.
         let has_stray_vip = self.stray_vip(checks).is_some();
         let must_update =
             |stored: &HostReport| has_stray_vip || stray_vip::reasons_in(stored).next().is_some();
@@ -375,12 +380,12 @@ impl Snapshot {
         reasons
     }
 
-    /// Returns the candidate or witness entry that another machine has registered under this host's
-    /// name, if any.
+    /// Looks for another machine that uses this host's name, and returns its registration as a
+    /// candidate or witness.
     ///
-    /// The election detects a duplicate name by comparing heartbeat addresses, but a host may have
-    /// no such address. That happens if its config file was copied from another host, with
-    /// `peer-listen` still set to that host's IP. So this function compares machine IDs.
+    /// This compares machine IDs. The election has its own check, which compares the hosts' UDP
+    /// addresses for heartbeats, but that misses a host without such an address. For example, a
+    /// config file copied from another host may still have that host's IP in `peer-listen`.
     fn same_name_entry(&self, own_machine: &str) -> Option<&Candidate> {
         let (entries, name) = (self.entries.as_deref()?, &self.about.value);
         let mut live = entries.candidates.iter().chain(&entries.witnesses);

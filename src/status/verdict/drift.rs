@@ -23,9 +23,10 @@ const COPY_FILE_ADVICE: &str = "if the hosts share one file, copy it to all of t
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", default)]
 pub(crate) struct Settings {
-    /// The lock-delay from this host's configuration, in milliseconds. The lock-delay that is
-    /// actually in effect would be unsuitable for comparing hosts, because it changes briefly
-    /// whenever a host joins.
+    /// This host's configured lock-delay, in milliseconds.
+    ///
+    /// Hosts compare this value rather than the lock-delay in effect, because the latter changes
+    /// briefly whenever a host joins.
     lock_delay_ms: Option<u64>,
     sets_lock_delay: bool,
     /// The names of the health check options that are set on the host. `None` on a witness.

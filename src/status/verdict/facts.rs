@@ -86,8 +86,9 @@ pub(crate) struct Patroni {
 pub struct HostReport {
     /// The ID of the store session of the daemon that wrote this report.
     ///
-    /// A report stays in the store after its daemon exits. Readers use the ID to detect such a
-    /// stale report: the session must still hold the lock, or the host's candidate or witness key.
+    /// A report stays in the store after its daemon exits. So readers trust it only while this
+    /// session is alive: the session must hold the lock, or the key that registers the host as a
+    /// candidate or witness.
     pub(crate) session: String,
     /// When the report was written, in Unix seconds. Other hosts use its age to detect a daemon
     /// that can no longer write to the store, because such a daemon may still keep its session.
@@ -153,8 +154,8 @@ pub struct HostReport {
 pub(super) type Reports<'a> = BTreeMap<&'a str, HostReport>;
 
 impl<'a> VerdictFacts<'a> {
-    /// Creates the verdict's inputs from the local daemon's report, with the wording for the store
-    /// in use. The caller adds what it has read from the store.
+    /// Creates the verdict's inputs from the local daemon's report, if there is one. The fields
+    /// that come from reading the store are left empty, for the caller to fill in.
     pub(crate) fn of(daemon: Option<&'a GroupReport>) -> Self {
         let settings = daemon.and_then(|daemon| daemon.host_report.as_ref()?.settings.as_ref());
         Self {
@@ -212,16 +213,20 @@ impl<'a> VerdictFacts<'a> {
                 (report.session == session.as_str()).then_some((host, report))
             })
         });
-        // Add the local daemon's own report, unless this host is a non-leader that shares its name
-        // with another host. Reports are keyed by name, so ours could then replace the leader's.
+        // Add the local daemon's own report, which replaces any stored report under the same host
+        // name. Skip that if another host uses our name by mistake and we do not lead. The stored
+        // report could then be the leader's.
         let daemon = self.daemon.filter(|daemon| !daemon.is_idle_twin());
         let own = daemon.and_then(|daemon| Some((&*daemon.value, daemon.host_report.clone()?)));
         stored.chain(own).collect()
     }
 
-    /// Returns the store servers whose machines are known to be running. If the daemon has not
-    /// recognised a local server by its IP address, as after an address change, the server with
-    /// this host's name is assumed to be local.
+    /// Returns which of the Consul or etcd servers are on machines that are known to be up: this
+    /// machine, and those whose vip-elector daemon has a session.
+    ///
+    /// The daemon normally recognises the server on this machine by its IP address. If that has
+    /// failed, as after an address change, the server that has this host's name is assumed to be
+    /// the local one.
     pub(super) fn running(&self, reports: &Reports<'_>) -> Running<'a> {
         let live = self.election.into_iter().flat_map(Election::live);
         let running = live.filter_map(|entry| self.server_on(&entry.value, reports));
@@ -233,8 +238,11 @@ impl<'a> VerdictFacts<'a> {
         }
     }
 
-    /// Returns the etcd servers on whose machines vip-elector has never run this group. Applies
-    /// only to the etcd that `join` installs, where every server's machine should run the group.
+    /// Returns the etcd servers that are on machines where this group has never run, which suggests
+    /// an unfinished setup.
+    ///
+    /// The result is empty unless `vip-elector join` installed etcd. Only then is every etcd
+    /// machine expected to run the group.
     pub(super) fn newcomers(&self) -> Vec<&'a Server> {
         let health = self.store_health().filter(|_| self.store.is_private);
         let Some((election, health)) = self.election.zip(health) else {
@@ -263,8 +271,10 @@ impl<'a> VerdictFacts<'a> {
                 && self.server_on(host, &Reports::new()).is_none()
     }
 
-    /// Returns advice on how to make a failing Consul check distinguishable from a dead host; see
-    /// [`hides_failing_check`](Self::hides_failing_check).
+    /// Returns advice to permit the daemon's liveness check in Consul.
+    ///
+    /// Without that check, a host whose health check fails looks the same to the others as a host
+    /// that is powered off. See [`hides_failing_check`](Self::hides_failing_check).
     pub(crate) fn failing_check_advice(&self) -> String {
         let grant = self.store.grant_liveness;
         format!("telling the two apart needs the liveness check: {grant}")
@@ -278,9 +288,11 @@ impl<'a> VerdictFacts<'a> {
     }
 }
 
-/// Returns the store server that runs on `host`, if any. It is matched by the server name in the
-/// host's report, else by the host's name, or by the host's IP address. The report may be missing,
-/// or name no server if the server runs in a container.
+/// Returns the Consul or etcd server that runs on `host`, if any.
+///
+/// A server matches if it has the host's IP address, or the server name given in the host's status
+/// `report`. If there is no such name, the host's own name is tried instead. That happens if the
+/// report is missing, or if the server runs in a container.
 pub(super) fn server_on<'a>(
     servers: &'a Servers,
     host: &str,

@@ -10,11 +10,11 @@ pub(super) struct Rules {
     /// Whether the repair advice is [delayed](super::repair_delay) until the problem has persisted.
     /// True for problems that are inferred from missing replies, which may be transient.
     pub(super) waits: bool,
-    /// Another kind of problem that counts as the same problem when measuring how long it has
-    /// lasted.
+    /// Makes this kind use another kind's timer, which measures how long a problem has lasted.
     ///
     /// Repair advice is shown only after a problem has lasted for a while. One fault may show up
-    /// first as one kind and then as another, and that must not restart the clock.
+    /// first as `StoreSilent` and then as `StoreQuorum`, for example, and that must not restart the
+    /// timer.
     pub(super) shares_timer_with: Option<Kind>,
     /// The kinds that are mere symptoms of this one, and are hidden while it is present.
     pub(super) hides: &'static [Kind],
@@ -82,8 +82,9 @@ kinds! {
     UnreadFile => code("unread-file"),
     UnsupportedVersion => code("unsupported-version"),
 
-    // The following kinds are special cases of those above, and share their codes. Only the code is
-    // serialized, so another process reads `NotUp`, for example, as `NoAddress`.
+    // The following kinds are special cases of those above, and have no JSON codes of their own.
+    // For example, `NotUp` is serialized as `no-address`, so a process that parses the JSON gets
+    // the general kind `NoAddress`.
 
     /// The leader has not added the VIP.
     NotUp => NoAddress.rules(),
@@ -100,20 +101,21 @@ kinds! {
     BesideKeepalived => NoLeader.rules(),
     /// The group has never had a leader, and does not run on all of its machines yet.
     HalfSetUp => NoLeader.rules(),
-    /// The store is unreachable because most of its servers are failing. Hides the "closed port"
-    /// problem, because the failed machines also explain missing heartbeats.
+    /// The store is unreachable because most of its servers are failing. Their machines are
+    /// probably also the reason why heartbeats go unanswered, so this hides `ClosedPort`, which
+    /// would blame a blocked UDP port.
     MostServersFail => StoreSilent.rules().hides(&[ClosedPort]),
     /// The VIP was added on this host manually, not by a daemon.
     ServedByHand => ByHand.rules().hides(&[NoAddress, NoLeader, CutOff, ClosedPort, StoreQuorum, StoreSilent]),
 
-    // The following kinds are problems that a CLI command finds by inspecting its own machine, if
-    // that machine runs a member of the etcd that `join` installs.
+    // The daemon never reports the following kinds. A CLI command finds them by inspecting the
+    // local etcd member and services, on a machine that was set up with `vip-elector join`.
 
     LockedOut => Certificate.rules().hides(&[Certificate, StoreSilent, StoreTrouble, StoreQuorum]),
     MemberDown => StoreQuorum.rules().hides(&[StoreQuorum]),
     DaemonDown => NoStandby.rules(),
-    /// The disk is filling up on a server of the etcd cluster that `join` has installed. The
-    /// daemon's less detailed `DiskFull` is not shown in addition.
+    /// The disk of this machine's etcd member is nearly full. This replaces `DiskFull`, the
+    /// daemon's less detailed report of the same problem.
     DiskFills => StoreTrouble.rules().hides(&[DiskFull]),
     FailsLater => StoreTrouble.rules(),
 }

@@ -64,15 +64,16 @@ pub(super) fn no_leader(facts: &VerdictFacts<'_>, election: Election<'_>) -> Rea
         let what = format!("no leader in this store; {STILL_HELD}: {holder}");
         return Unknown.because(Kind::TwoHolders, what, IF_STILL_HELD);
     }
-    // Find the hosts on which another program has added the VIP. Skip hosts that are only serving a
-    // penalty after repeatedly losing the VIP (hold-down): their message describes an earlier
-    // cause, not the present state.
+    // Find the hosts that report that another program has added the VIP there. Skip a host that is
+    // letting others lead first because it has repeatedly lost the VIP (hold-down). Such a host
+    // reports why it lost the VIP in the past, which may no longer be true.
     let mut foreign = election
         .unfit
         .iter()
         .filter(|(_, why)| why.is_inheritable() && !why.has(Reported::HoldDown));
-    // The previous leader is lost, and the VIP has been added manually on another host. The usual
-    // advice to bring that leader back could now cause a split brain, so give different advice.
+    // The previous leader has vanished without releasing the lock, and the VIP has since been added
+    // manually on another host. Normally we advise bringing that leader back. Do not do so here,
+    // because both hosts could then have the VIP.
     if let LockState::Abandoned { list: Some(_), .. } = election.lock
         && let Some((host, _)) = foreign.clone().find(|(host, _)| facts.own != Some(host))
     {
@@ -88,8 +89,10 @@ pub(super) fn no_leader(facts: &VerdictFacts<'_>, election: Election<'_>) -> Rea
     reason
 }
 
-/// Returns the problem to report while hosts wait up to 10 minutes for a leader that has lost its
-/// session. That leader may still serve the VIP as long as its peers extend its lease, so the
+/// Returns the problem to report when the leader has lost its session, and the other hosts must
+/// wait up to 10 minutes before they take over.
+///
+/// The old leader may still be serving the VIP, because its peers can extend its lease. So the
 /// severity depends on whether the VIP replies to probes.
 fn long_wait(facts: &VerdictFacts<'_>, lock: &LockState, what: &str, remedy: &str) -> Reason {
     if facts.vip_responds() {
@@ -131,8 +134,9 @@ fn of_lock(facts: &VerdictFacts<'_>, election: Election<'_>) -> Reason {
         }
         LockState::Released { .. } => "the lock is free",
         LockState::Abandoned { list: Some(_), .. } => {
-            // If this host is waiting out the lock-delay, it has stopped extending the old leader's
-            // lease, and a takeover is imminent.
+            // If this host is already counting down the lock-delay, just advise waiting. It no
+            // longer extends the old leader's lease, so a takeover is imminent. The advice below is
+            // for the much longer wait that applies otherwise.
             if daemon.is_some_and(|daemon| daemon.lock_delay_left_ms.is_some()) {
                 return down(&guarded(state), WAIT);
             }
@@ -154,8 +158,9 @@ fn of_lock(facts: &VerdictFacts<'_>, election: Election<'_>) -> Reason {
         LockState::Missing => {
             "the trigger key does not exist (the group is new, or its leader was lost)"
         }
-        // After a process pause, this host knows that it no longer leads before it has reread the
-        // lock.
+        // The last read of the lock names this host, but the daemon says that it does not lead.
+        // That is normal just after the process was paused: the daemon notices at once that its
+        // lease has expired, but rereads the lock only later.
         LockState::Held { value, .. }
             if facts.own == Some(value) && is_new(Kind::NoLeader.code(), daemon) =>
         {
@@ -203,8 +208,9 @@ fn next_leader(facts: &VerdictFacts<'_>, election: Election<'_>, why: &str) -> R
     down(&what, "start vip-elector on the hosts").caused_by(cause.as_ref())
 }
 
-/// Returns the message for a lock that no session holds, while the previous leader may still have
-/// the VIP because its peers (voters) extend its lease.
+/// Returns the message for a group in which no host holds the lock, but the previous leader may
+/// still have the VIP. A leader can keep the VIP without the lock for as long as its peers (voters)
+/// extend its lease.
 fn guarded(state: &LockState) -> String {
     let Some(leader) = lost_leader(state) else {
         return "no host holds the lock because the trigger key was deleted or overwritten; the \

@@ -5,8 +5,9 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-/// The state of the network link from a daemon's machine to another store server. More definite
-/// faults compare as greater.
+/// The result of probing the network path from one store server's machine to another store server.
+/// The variants are ordered from no fault to the clearest evidence of a blocked port, so that `max`
+/// picks the one to report.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum Link {
@@ -31,8 +32,9 @@ pub(super) fn between(one: &str, other: &str, tried: &BTreeMap<&str, &Links>) ->
     if ends == [Some(Link::Unreached); 2] {
         return Some(Link::Closed);
     }
-    // If the two ends disagree, return the first match in this list. `Open` precedes `Unreached`,
-    // because one end may not have noticed yet that the other machine is back.
+    // Each of the two machines probes the other, and their results may differ. Take the result that
+    // comes first in this list. A success (`Open`) beats no response (`Unreached`), because one
+    // machine may not have noticed yet that the other is back.
     [Link::Closed, Link::Stuck, Link::Open, Link::Unreached]
         .into_iter()
         .find(|link| ends.contains(&Some(*link)))

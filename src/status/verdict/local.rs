@@ -22,11 +22,12 @@ impl From<Effect> for Kind {
 }
 
 impl Verdict {
-    /// Returns whether this verdict is consistent with a `problem` that a CLI command has found by
-    /// inspecting its own machine.
+    /// Returns whether the group's state, as this verdict describes it, confirms a `problem` that a
+    /// CLI command has found on its own machine. For example, if the local etcd member is down, the
+    /// verdict should show trouble with the store.
     ///
-    /// This cross-check is needed because the inspection can be wrong. For example, an etcd member
-    /// that has just crashed may be running again, or the daemon may run outside its systemd unit.
+    /// The local finding alone can be wrong. An etcd member that has just crashed may be running
+    /// again, or the daemon may run outside its systemd unit.
     pub(crate) fn agrees_with(&self, problem: &EtcdProblem, has_daemon: bool) -> bool {
         let of_store = [Kind::StoreQuorum, Kind::StoreSilent, Kind::StoreTrouble];
         let mut all = self.reasons_and_notes();
@@ -110,12 +111,12 @@ impl Verdict {
         self.rank();
     }
 
-    /// Adjusts the verdict after the store has refused this CLI command: replaces "check again in a
-    /// few seconds" with advice about credentials.
+    /// Replaces the advice "check again in a few seconds" with advice about credentials. Call this
+    /// if the store has denied access to this CLI command.
     ///
-    /// Checking again would not help. The verdict normally switches to specific advice once the
-    /// daemon has seen a problem for a while. But if the store refuses only the command, the daemon
-    /// never sees the problem.
+    /// "Check again" is a placeholder that lasts until the daemon has seen the same problem for a
+    /// while. If only the command lacks access, the daemon never sees the problem, so the
+    /// placeholder would stay forever.
     pub(crate) fn explain_refusal(&mut self) {
         for reason in &mut self.reasons {
             if reason.is(Kind::StoreSilent) && reason.postponed.take().is_some() {

@@ -24,15 +24,16 @@ pub(crate) struct NetworkReport {
     pub(crate) macs: Vec<String>,
     pub(crate) address: Option<IpAddr>,
     pub(crate) service_port: Option<u16>,
-    /// True if the option `service-port` is not set, so that `service_port` was taken from the
-    /// health check. In that case the port is probed only at the hosts' own addresses, never at the
-    /// VIP.
+    /// True if `service_port` was inferred from the health check, because the option `service-port`
+    /// is not set. Such a port is probed only at the hosts' own addresses, never at the VIP.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_health_port: bool,
     /// Whether the service appears to listen at `address` and `service_port`. False if even the
     /// host's own connection is refused.
     pub(crate) listens: bool,
-    /// Whether this host gets through each other host's firewall to the service port; `None` if the attempt was inconclusive.
+    /// The results of this host's attempts to connect to the service port on the other hosts, by
+    /// host name. `Some(false)` suggests that a firewall blocks the port, and `None` means that the
+    /// attempt was inconclusive.
     pub(crate) passes: BTreeMap<String, Option<bool>>,
     /// What kind of machine replies to this standby's probes of the leader's VIP.
     #[serde(with = "AnswererName")]
@@ -44,8 +45,9 @@ pub(crate) struct NetworkReport {
     /// Whether any other machine on the VIP's network replies to this leader. `None` if that was
     /// not tested: the leader tests it only while no standby gets replies from the VIP.
     pub(crate) reaches_neighbour: Option<bool>,
-    /// Whether a firewall appears to block this host's service port: another host cannot connect to
-    /// it, although this host can connect to the same port there.
+    /// Whether a firewall appears to block this host's service port. The evidence is that
+    /// connections work in one direction only: from this host to another host's service port, but
+    /// not from that host to ours.
     pub(crate) is_closed: bool,
     /// The VIPs that this host does not add because other machines use them, each with that
     /// machine's MAC address.
@@ -118,12 +120,12 @@ pub(super) fn evaluate(
         of_standby.passes_to(leader),
         of_leader.and_then(|report| report.passes_to(standby)),
     ];
-    // The leader tests whether it can connect to the standby's service port. There is no final
-    // result yet in two cases:
+    // The leader tests whether it can connect to the standby's service port. The result is still
+    // pending in two cases:
     //
     // - The leader has not tried yet.
-    // - The leader has failed to connect, but the standby has not yet read that result and reported
-    //   its own port as blocked.
+    // - The leader has failed to connect, but the standby does not know that yet. Once the standby
+    //   reads the leader's report, it will set `is_closed` and report the firewall problem itself.
     let is_pending = of_leader.is_some_and(|report| !report.passes.contains_key(standby))
         || of_standby.listens && directions == [Some(true), Some(false)] && !of_standby.is_closed;
     if of_standby.service_port.is_none() {
@@ -138,7 +140,8 @@ pub(super) fn evaluate(
     }
 }
 
-/// Returns the reason for a standby whose probes of the VIP have had no reply yet.
+/// Returns the verdict entry that says that `standby` has had no reply from the VIP yet, so that
+/// its network checks are still pending.
 pub(super) fn awaits_answer(standby: &str) -> Reason {
     let what = format!("{standby} has had no response from the VIP yet");
     Unknown.because(Kind::NotChecked, what, WAIT)

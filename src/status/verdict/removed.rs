@@ -33,8 +33,10 @@ pub(super) fn of_host(store: &Wording, daemon: &GroupReport) -> Option<Reason> {
 }
 
 /// Returns the problem to report if a group has no leader because an operator has removed all of
-/// its VIPs. The caller must report nothing else, because other problems would advise bringing the
-/// group back.
+/// its VIPs.
+///
+/// The caller must show this problem alone. Others, such as "no standby", would tell the operator
+/// to restart a group that was shut down on purpose.
 pub(super) fn of_group(facts: &VerdictFacts<'_>, election: Election<'_>) -> Option<Reason> {
     let daemon = facts.daemon?;
     let all = Vec::from_iter(daemon.addresses.iter().map(|vip| vip.address));

@@ -17,12 +17,11 @@ use crate::status::GroupReport;
 /// which a dead host drops out of its group.
 pub(crate) const REPAIR_DELAY: Duration = Duration::from_secs(10);
 
-/// The placeholder that is shown instead of repair advice while a problem is new and may be
-/// transient.
+/// The text that is shown instead of repair advice while a problem is new and may be transient.
 ///
-/// Only the daemon tracks how long a problem has lasted. If only a CLI command sees the problem,
-/// this placeholder is never replaced. That is why it mentions `doctor`, which gives advice at
-/// once.
+/// The real advice appears once the daemon has seen the problem for `REPAIR_DELAY`. That never
+/// happens for a problem that only a CLI command can see. So the text also mentions `doctor`, which
+/// gives advice at once.
 const CHECK_AGAIN: &str = "this may be temporary; check again in a few seconds, and run \
     `vip-elector doctor` if it persists";
 
@@ -46,8 +45,11 @@ impl ProblemTimers {
     }
 }
 
-/// Returns whether a problem with this `code` has not yet persisted long enough to advise a repair.
-/// Always false unless `daemon` tracks how long problems last.
+/// Returns whether the problem with this `code` is too recent for repair advice, because the local
+/// daemon has seen it for less than `REPAIR_DELAY`.
+///
+/// Returns false if there is no daemon, or if it does not measure how long problems last. The
+/// advice is then given at once.
 pub(super) fn is_new(code: &str, daemon: Option<&GroupReport>) -> bool {
     let persistent_codes = daemon.and_then(|daemon| daemon.host_report.as_ref()?.lasting.as_ref());
     persistent_codes.is_some_and(|persistent_codes| !persistent_codes.contains(timer_code(code)))

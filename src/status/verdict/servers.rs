@@ -27,7 +27,9 @@ pub(crate) struct ServerFaults {
     pub(super) slow: Vec<String>,
     pub(super) deaf: Vec<String>,
     pub(super) links_unchecked: Option<String>,
-    /// The most definite fault that any daemon has found on a link between two servers.
+    /// The greatest `Link` value among all pairs of servers, which determines the repair advice.
+    /// For example, a blocked port (`Closed`) takes precedence over a server that does not respond
+    /// (`Unreached`).
     #[serde(skip)]
     worst_link: Option<Link>,
 }
@@ -35,9 +37,9 @@ pub(crate) struct ServerFaults {
 impl ServerFaults {
     /// Extracts the faults from one health check of the store.
     ///
-    /// A single check cannot tell a slow disk from one slow flush. So the caller may pass in
-    /// `daemon` the faults that the local daemon has found. A server then counts as slow only if
-    /// the daemon has also found a fault on that server.
+    /// A single check cannot tell a slow disk from one slow flush. The optional argument `daemon`
+    /// provides a second opinion: the faults that the local daemon has found. If it is given, a
+    /// server counts as slow only if the daemon has also found a fault on it.
     pub(crate) fn of(health: &StoreHealth, daemon: Option<&Self>) -> Self {
         let voters = health.servers.voters.iter();
         let silent = voters.filter(|server| {
@@ -57,12 +59,12 @@ impl ServerFaults {
         }
     }
 
-    /// Updates the list of servers with broken links, using the port probes that daemons run
-    /// between the servers' machines (`probed`).
+    /// Recomputes which servers have a broken connection to another server. `probed` has the
+    /// results of the port probes that daemons run between the servers' machines.
     ///
-    /// The store also reports which servers have lost a peer, but etcd does so after a single late
-    /// request failure. So a successful probe overrides the store, unless both ends of the link
-    /// report a lost peer.
+    /// The store also reports lost connections itself, but not reliably: one request that fails
+    /// belatedly makes an etcd member consider a healthy peer lost. So a successful probe overrides
+    /// the store's report, unless both servers report a lost connection.
     pub(super) fn with_links(
         mut self,
         health: &StoreHealth,
@@ -90,8 +92,9 @@ impl ServerFaults {
                         broken.extend([one, other])
                     }
                     Some(Link::Open) => {}
-                    // An unprobed link to the raft leader is fine: the health check's write through
-                    // the follower has shown that it works.
+                    // No daemon has probed this link, but one of the two servers is the raft
+                    // leader. The link must be working, because the health check has sent a test
+                    // write to the other server, which had to forward it to the raft leader.
                     None if [one, other]
                         .map(Some)
                         .contains(&health.raft_leader.as_ref()) => {}

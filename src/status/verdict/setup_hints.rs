@@ -62,9 +62,11 @@ pub(super) fn next_setup_step(facts: &VerdictFacts<'_>, election: Election<'_>) 
         return Some(Unknown.because(Kind::HalfSetUp, format!("{begin}; {what}"), remedy + or));
     }
     // Look for another host that runs vip-elector but cannot lead. During a migration, the likely
-    // cause is that keepalived still holds the VIP on that host, so the hint says that. We cannot
-    // verify it: a daemon does not read why other hosts cannot lead, and a witness does not even
-    // probe the VIP.
+    // cause is that keepalived still holds the VIP there.
+    //
+    // The message says "possibly", because we cannot verify that. The daemon does not fetch the
+    // other hosts' explanations from the store. And if this machine is a witness, which never
+    // leads, it does not even probe the VIP.
     let is_own = |host: &str| facts.own == Some(host);
     let is_witness = election
         .entries
@@ -83,8 +85,11 @@ pub(super) fn next_setup_step(facts: &VerdictFacts<'_>, election: Election<'_>) 
     })
 }
 
-/// Returns the next setup step if this host is keepalived's master and the store is unreachable, as
-/// it is before a second machine has joined.
+/// Returns the next setup step if the store is unreachable while keepalived holds the VIP on this
+/// host.
+///
+/// That is normal early in a migration: the etcd cluster that `join` installs has no quorum until a
+/// second machine has joined.
 pub(super) fn without_store(facts: &VerdictFacts<'_>, why: &str) -> Option<Reason> {
     // Assume an unfinished setup only if the daemon is still getting its first session and knows of
     // no leader. If the group has a leader, keepalived holding the VIP is a split brain instead.
@@ -107,8 +112,8 @@ pub(super) fn without_store(facts: &VerdictFacts<'_>, why: &str) -> Option<Reaso
     ))
 }
 
-/// Returns a reason if the group has never run on some machines of the private etcd, with
-/// instructions for starting it there.
+/// Reports an unfinished setup if this group has never run on some of the machines on which `join`
+/// installs etcd. The advice says how to start the group there.
 pub(super) fn lacking(facts: &VerdictFacts<'_>) -> Option<Reason> {
     let (off, on): (Vec<_>, Vec<_>) = facts
         .newcomers()

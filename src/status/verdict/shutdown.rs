@@ -9,10 +9,10 @@ use super::facts::{HostReport, server_on};
 use super::servers::{Running, ServerFaults};
 use crate::wording::Wording;
 
-/// Checks that the store keeps its quorum while `host` is powered off. Returns those of `others`
-/// that run a store server and must stay up meanwhile.
+/// Checks that the store keeps its quorum while `host` is powered off. On success, returns the
+/// other hosts that must stay up meanwhile, because they run a store server.
 ///
-/// Each item of `others` is a host's name and whether it is drained. A drained host counts as off,
+/// `others` lists the hosts to consider, as `(name, is_drained)`. A drained host counts as off,
 /// because it may be switched off at any moment.
 ///
 /// # Errors
@@ -36,8 +36,10 @@ pub(crate) fn relies_on<'a>(
         return Err(unknown("no servers are listed"));
     }
     let server_of = |host: &str| {
-        // A host's report names its store server. If the store has no report for this host, use the
-        // local daemon's: a daemon with more than 100 groups writes none to the store.
+        // Find the Consul or etcd server that runs on this host, using the server name in the
+        // host's status report. A daemon with more than 100 groups writes no reports to the store.
+        // So if the host is this machine, fall back on the report that we got directly from the
+        // local daemon.
         let entry = entries.candidates.iter().find(|entry| entry.value == host);
         let local = daemon
             .filter(|report| entry.is_some_and(|entry| entry.session.as_str() == report.session));

@@ -61,13 +61,14 @@ pub(super) fn evaluate(
         if let Some(report) = network_of(standby) {
             network::evaluate((standby, report), (leader, network_of(leader)), verdict);
         } else if is_reporting && !vips.is_empty() {
-            // The standby does not manage the VIP itself, so it runs no network checks.
+            // The standby's report has no network checks. That means that its daemon leaves the VIP
+            // to another program, such as vip-manager.
             let what = format!("port, firewall and hooks of {standby}");
             verdict.unchecked.push(what);
         } else if !is_reporting && has_reported(standby) && shares_reports {
-            // This standby has a report in the store, but wrote it under an earlier session. So it
-            // has just been restarted or resumed. Show its network checks as pending until it
-            // writes a new report.
+            // The standby's report in the store is from an earlier session, so the standby has just
+            // been restarted or resumed. Show its network checks as pending until it writes a new
+            // report.
             verdict.push(network::awaits_answer(standby));
         }
     }
@@ -120,16 +121,19 @@ fn failover_time(
     let list = election.list();
     let store = facts.store;
     let wait = match list {
-        // With fast takeover and known raft timers, assume that the store's raft leader dies
-        // together with ours. The first round of the raft election runs during the lock-delay. Add
-        // a second round in case of a split vote.
+        // Fast takeover is available, and we know the store's raft timers. Assume the worst case,
+        // in which the store's raft leader dies together with the host that has the VIP.
+        //
+        // A standby must then wait for both the lock-delay and a round of the raft election, which
+        // run at the same time. Add a second round in case of a split vote.
         Some(list) if list.is_direct && store.has_known_timers => {
             let round = store.election / 2;
             return list.lock_delay.max(round) + round + TAKEOVER_ALLOWANCE;
         }
-        // Standbys may currently take over without waiting for the leader's session to end. But a
-        // single late heartbeat reply disables that shortcut. So estimate the slower path: the time
-        // to detect the failure, plus the longer of the two lock-delays.
+        // Fast takeover is available now, but a single late heartbeat reply disables it. So
+        // estimate a normal takeover: the time to detect the failure, plus the lock-delay. Both the
+        // host's registration and the leader's voter list state a lock-delay, so use the longer
+        // one.
         Some(list) if list.is_direct => DETECTION_ALLOWANCE + lock_delay.max(list.lock_delay),
         Some(list) => election.ttl + list.lock_delay,
         None => election.ttl + lock_delay,
@@ -183,8 +187,10 @@ fn downgrade_local_probe_failure(
 }
 
 /// Reports the hosts whose health check fails under `health-mode: prefer`, where a failure only
-/// lowers the host's priority. An unhealthy standby is only a note if the standby that would take
-/// over (`best`) is healthy.
+/// lowers the host's priority.
+///
+/// The group is at risk if the leader is unhealthy, or if `best`, the standby that would take over,
+/// is. Otherwise an unhealthy standby is mentioned without affecting the group's state.
 fn add_failing(
     entries: &GroupRead,
     leader: &str,
@@ -195,9 +201,9 @@ fn add_failing(
     let candidates = entries.candidates.iter();
     let demoted = candidates.filter(|entry| is_demoted(entry.priority));
     let mut hosts = BTreeSet::from_iter(demoted.map(|entry| entry.value.as_str()));
-    // `hosts` now has the unhealthy candidates, which are recognised by the lowered priority that
-    // they publish. That can miss an unhealthy leader, which may not be registered as a candidate.
-    // So also look at the leader's status report.
+    // An unhealthy candidate publishes a lowered priority, which is how `hosts` was filled above.
+    // But a host can be the leader without being registered as a candidate. So also check the
+    // leader's status report.
     if reports.get(leader).is_some_and(|own| own.failing.is_some()) {
         hosts.insert(leader);
     }
@@ -341,9 +347,9 @@ fn evaluate_vouching(
     verdict: &mut Verdict,
 ) {
     let store = facts.store.title;
-    // The following checks test whether peers can keep the leader's lease alive while the store is
-    // unavailable (vouching). Skip them if any host has vouching disabled. The estimated failover
-    // time then already assumes that the VIP stays down while the store elects a new raft leader.
+    // The checks below test whether the peers can keep the leader's lease alive during a store
+    // outage (vouching). Skip them if any host has vouching disabled. Losing the VIP during a raft
+    // election is then expected, and the estimated failover time includes that election.
     if election.live().any(|entry| entry.machine.is_none()) {
         return;
     }

@@ -65,11 +65,12 @@ pub(super) fn evaluate_unreachable(facts: &VerdictFacts<'_>, why: &str, verdict:
     }
 }
 
-/// Returns whether the lock names a leader, but there is reason to doubt that the leader holds the
-/// VIP.
+/// Returns whether the lock is our only evidence that the leader holds the VIP, while there is
+/// reason to doubt it.
 ///
-/// A store can be too slow to renew leases and accept reports, and yet answer a read that has a
-/// long timeout. The lock in that read proves little, unless this host leads or the VIP responds.
+/// An overloaded store may still answer our read, which has a long timeout, although it is too slow
+/// for the leader to renew its lease. The lock then names a leader that may have dropped the VIP.
+/// There is no doubt if this host leads, or if the VIP replies to probes.
 pub(super) fn shows_only_lock(facts: &VerdictFacts<'_>, reports: &Reports<'_>) -> bool {
     let cannot_commit = facts.store_health().is_some_and(|health| {
         !ServerFaults::of(health, None).keeps_quorum_without(&health.servers, &[], true)

@@ -36,18 +36,19 @@ pub(crate) fn reason(vip: IpAddr) -> Reason {
 /// Returns the problems in another host's `report` that say that it still has the VIP without being
 /// the leader.
 ///
-/// JSON has no specific code for this problem, so match the general split-brain code,
-/// `two-holders`. A host that does not lead publishes that code for no other reason.
+/// `Kind::StrayVip` is serialized with the general split-brain code, `two-holders`, so it is parsed
+/// as `Kind::TwoHolders`. Matching that is safe, because a host that does not lead publishes the
+/// code for no other reason.
 pub(crate) fn reasons_in(report: &HostReport) -> impl Iterator<Item = &Reason> {
     let reasons = report.reasons.iter();
     reasons.filter(|reason| !report.leads && reason.is(Kind::TwoHolders))
 }
 
-/// Returns a problem for each VIP that was left behind on a drained or unhealthy host, if that host
-/// has recently reported it.
+/// Returns a problem for each drained or unhealthy host that has recently reported that it still
+/// has the VIP.
 ///
-/// The argument `reports` covers only the leader, candidates and witnesses. So this function
-/// searches the other hosts' status reports in `election.entries`.
+/// Such hosts are missing from `reports`, which covers only the leader, candidates and witnesses.
+/// So their status reports are read directly from the store's keys in `election.entries`.
 pub(super) fn on_unfit_hosts(
     election: Election<'_>,
     leader: &str,

@@ -59,8 +59,8 @@ pub struct Reason {
     /// Meanwhile, `remedy` only tells the operator to check again.
     #[serde(skip)]
     pub(crate) postponed: Option<String>,
-    /// The exact kind, which may be more specific than `code`. `None` if the reason was parsed from
-    /// JSON.
+    /// The kind of problem. This can be more specific than `code`, because several kinds share one
+    /// code. `None` if the reason was parsed from JSON, which has only the code.
     #[serde(skip)]
     kind: Option<Kind>,
 }
@@ -133,7 +133,8 @@ impl Reason {
         self.kind.or_else(|| Kind::of_code(&self.code))
     }
 
-    /// Returns whether the reason is of this `kind`, or of a special case of it.
+    /// Returns whether this problem is of the given `kind`. A general kind also matches the more
+    /// specific kinds that share its code: for example, `NoAddress` matches a `NotUp` problem.
     pub(crate) fn is(&self, kind: Kind) -> bool {
         self.kind == Some(kind)
             || self.code == kind.code() && Kind::of_code(&self.code) == Some(kind)
@@ -157,8 +158,8 @@ impl Reason {
         self
     }
 
-    /// Returns a copy with every string truncated to one line of limited length. The strings may
-    /// come from another host, so their size cannot be trusted.
+    /// Returns a copy in which each serialized string is cut to one line of limited length. These
+    /// strings may come from another host, so their size cannot be trusted.
     fn bounded(&self) -> Self {
         Self {
             machine: self.machine.as_deref().map(line),
@@ -222,8 +223,11 @@ impl Verdict {
         self.find(kind).is_some()
     }
 
-    /// Records that we cannot tell whether the VIP is up. The explanation, `what`, becomes the
-    /// verdict's first reason. Existing `AtRisk` reasons become `Unknown`.
+    /// Records that we cannot tell whether the VIP is up. The explanation `what` becomes the first
+    /// problem in the verdict, and replaces any others of the same `kind`.
+    ///
+    /// Problems with the severity `AtRisk` are changed to `Unknown`, because `AtRisk` would imply
+    /// that the VIP is up.
     pub(super) fn mark_unknown(&mut self, kind: Kind, what: &str, remedy: &str) {
         self.drop_risks();
         self.reasons.retain(|reason| !reason.is(kind));
@@ -268,8 +272,9 @@ impl Verdict {
             self.hide_symptoms(Kind::NewAddress);
         }
         let mut reasons = distinct(self.reasons.iter().map(Reason::bounded));
-        // List an outdated configuration file first, because it explains differing VIPs and a
-        // missing standby.
+        // Sort by severity. Within one severity, `Removed` (an outdated config file) comes first,
+        // because it explains other problems such as differing VIPs or a missing standby.
+        // `NoWitness` comes last.
         reasons.sort_by_key(|reason| (!reason.is(Kind::Removed), reason.is(Kind::NoWitness)));
         reasons.sort_by_key(|reason| Reverse(reason.state));
         let worst = reasons.first().map(|reason| reason.state);

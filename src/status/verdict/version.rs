@@ -12,8 +12,9 @@ const OLDEST_SUPPORTED: [u32; 2] = [0, 8];
 
 /// Returns a problem for each running host that is known to be older than [`OLDEST_SUPPORTED`].
 ///
-/// Only candidates and witnesses publish their version in the store. An old version on a drained or
-/// unfit host, or in Patroni mode, is detected only by a command that runs on that host.
+/// Only candidates and witnesses publish their version in the store. So an old version goes
+/// unnoticed on a host that is drained, is unable to lead, or runs in Patroni mode. It shows up
+/// only if the operator runs a command such as `status` on that host.
 pub(super) fn unsupported_hosts(facts: &VerdictFacts<'_>) -> Vec<Reason> {
     // Skip this daemon's own entry: after adopting a session, it may still show the previous
     // process's version.
