@@ -43,14 +43,16 @@ pub struct Standing {
     pub expired_leases: u32,
     /// Whether the leader's VIP answers this host's probes, or `None` if that is unknown.
     pub address_answers: Option<bool>,
-    /// Whether this host took over because the VIP was unreachable on the previous leader.
+    /// Whether this leader, while it was still a standby, found the VIP unreachable on the previous
+    /// leader.
     pub came_unanswered: bool,
     /// Whether this host must not ask for leadership back, whatever its priority. True if its
     /// configured VIPs differ from those of other hosts, if it cannot reach the store, or if it
     /// last stopped leading because other hosts could not reach the VIP on it.
     pub is_in_doubt: bool,
-    /// Whether a switchover can be refused because the leader's vip-manager fails to remove the
-    /// VIP. Each attempt disturbs the leader, so retries use a backoff.
+    /// Whether the leader may refuse a switchover, as it does if its vip-manager fails to remove
+    /// the VIP. Each attempt briefly removes the leader's name from the key that vip-manager
+    /// watches, so retries use a backoff.
     pub leader_may_refuse: bool,
 }
 
@@ -71,9 +73,10 @@ impl Standing {
             address_answers: status.address_answers,
             came_unanswered: status.came_unanswered,
             is_in_doubt: status.mismatch.is_some()
-                // Request no switchover while the store is unreachable. The lock may have been
-                // deleted meanwhile, and a request naming this host could then let it skip the
-                // check that the VIP is unused.
+                // Request no switchover while the store is unreachable, because the lock's key may
+                // have been deleted meanwhile. Without that key, a host must probe the VIP for a
+                // while before it leads. A switchover request naming this host could let it skip
+                // that safety check.
                 || problem.is_some_and(|problem| problem.kind == FailureKind::Unavailable)
                 || matches!(status.step_down_reason, Some(StepDownReason::Unanswered(_))),
             ..Self::default()

@@ -35,9 +35,9 @@ pub struct Pacing {
     /// The timeout of a handover or release. No host has the VIP during that time, but giving up
     /// earlier would make all hosts wait for the lock-delay.
     pub handover_timeout: Duration,
-    /// The timeout for each store request that a standby makes while shutting down. These requests
-    /// catch a lock that was handed to it at the last moment, which would otherwise stay held until
-    /// its session ends.
+    /// The timeout for the two requests with which a stopping standby withdraws as a candidate and
+    /// then reads the lock. The read detects a lock that was handed to it at the last moment. If it
+    /// timed out too early, that lock would stay held until the session ends.
     pub withdraw_timeout: Duration,
     /// How long a watch (blocking query) may stay open, as a multiple of the lock-delay. Applies
     /// only if that is longer than the default. Long watches save load, because each one that times
@@ -65,14 +65,15 @@ pub struct Pacing {
     /// The longest time for which a standby keeps answering heartbeats after it is told to stop.
     /// `None` if it stops at once.
     ///
-    /// Stopping many groups slows the store down, so their leaders need time to switch to longer
-    /// leases first.
+    /// Stopping all groups of a host slows the store down, and a leader's short lease could then
+    /// expire. The delay gives such leaders time to switch to a long lease first.
     pub stop_notice: Option<Duration>,
 
     /// Whether the process's socket sends one heartbeat for all groups.
     pub shares_heartbeats: bool,
-    /// If set, the state machine handles heartbeats only at about this interval, to save CPU time.
-    /// The shared socket sends the ones in between by itself.
+    /// If set, the group's state machine sends a heartbeat only at about this interval, to save CPU
+    /// time. The UDP socket that all groups share repeats the heartbeat in between. That socket
+    /// also passes only some of the incoming heartbeats on to the state machine.
     pub own_beat_interval: Option<Duration>,
     /// Whether the group takes part in vouching, if the host supports it. As a standby, the host
     /// then promises the leader not to take the lock. As the leader, it extends its lease by such
@@ -85,8 +86,9 @@ pub struct Pacing {
     /// heartbeats. This is the minimum time without a reply after which a voter is skipped.
     pub min_voter_silence: Duration,
 
-    /// Whether the leader may use a short lease for faster failover. False if the process has too
-    /// many groups to renew each lease on every heartbeat.
+    /// Whether the leader may use the short lease that a fast takeover needs. Every heartbeat reply
+    /// must extend such a lease, so this is false if the process has too many groups to handle each
+    /// reply.
     pub allows_short_lease: bool,
 
     /// The longest time for which the driver's event loop sleeps.
@@ -107,7 +109,7 @@ pub struct Pacing {
 }
 
 impl Pacing {
-    /// The pacing for a process with a single group.
+    /// The timing for a process with a single group.
     pub const SINGLE: Self = Self {
         confirm_timeout_intervals: 1,
         aligns_confirms: false,
@@ -151,8 +153,8 @@ impl Pacing {
         ..Self::SINGLE
     };
 
-    /// The timing for a process with a very large number of groups. It trades failover speed for
-    /// lower load.
+    /// The timing for a process with so many groups that handling every heartbeat in each group
+    /// would cost too much. It trades failover speed for lower load.
     pub const LARGE: Self = Self {
         aligns_renewals: true,
         relaxes_confirms: false,

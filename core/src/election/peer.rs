@@ -57,7 +57,8 @@ pub struct Datagram {
 }
 
 impl Datagram {
-    /// Returns a datagram about `leader` that the session `from` sends at `now`.
+    /// Builds a datagram to be sent at `now`. `from` is the sender's session, and `leader` is the
+    /// session of the leader that the message concerns.
     pub(crate) fn new(
         now: Timestamp,
         from: &SessionId,
@@ -107,10 +108,10 @@ pub enum Message {
         /// The group whose leader should be replaced.
         group: GroupId,
     },
-    /// A standby's report on whether the leader's VIP answers its probes.
+    /// A standby tells the leader whether the VIP answers the standby's probes.
     ///
-    /// A leader sends the same message with another meaning: that it cannot reach the store. The
-    /// election ignores the message in that case.
+    /// A leader also reuses this message type to tell the other hosts that it cannot reach the
+    /// store. That use only affects status reports; the election ignores it.
     ProbeReport {
         /// The group whose VIP was probed.
         group: GroupId,

@@ -42,9 +42,9 @@ pub enum Rule {
     /// late. Without this rule, the lifetime is rounded up and ignores that lateness, and nftables
     /// starts to drop the VIP's packets 1 s late.
     KernelLifetimeWithinLease,
-    /// If the leader lets standbys take over after a shorter wait, it shortens its own lease to
-    /// match, for as long as the store may hold that permission. Without this rule, it would keep
-    /// its long lease.
+    /// A leader can allow standbys to take over after a shorter wait. It then keeps its own lease
+    /// shorter than that wait, from when it sends the permission to the store until the permission
+    /// is certainly withdrawn. Without this rule, it would keep its long lease.
     LeaseFollowsList,
     /// A session that has sent a request to release the lock never leads again, because the request
     /// may still take effect later. Without this rule, the session leads again when the release
@@ -57,9 +57,10 @@ pub enum Rule {
     /// over, and the kernel must have removed the old VIP by then. Without this rule, the TTL of
     /// the check that ends the session is too short for that.
     LivenessOutlastsKernel,
-    /// A standby does not end a silent leader's session too soon. If the leader has died, its
-    /// kernel needs time to expire the VIP before another host adds it. Without this rule, a few
-    /// missed heartbeats would end the session.
+    /// A standby ends a silent leader's session only after a minimum time without heartbeats. If
+    /// the leader's daemon has died, that time plus the lock-delay lets its kernel expire the VIP
+    /// before another host adds it. Without this rule, a few missed heartbeats would end the
+    /// session.
     HeartbeatTimeoutOutlastsKernel,
     /// A standby that hears neither the leader nor any other machine does not end the leader's
     /// session. Without this rule, the standby considers the leader dead, which deposes a healthy
@@ -81,9 +82,10 @@ pub enum Rule {
     /// leader needs the promises of the voters on every list that may be in the store. Without this
     /// rule, it considers only the last list that the store has acknowledged.
     EveryListApplies,
-    /// A host that is not one of the leader's voters waits 10 minutes before it takes an abandoned
-    /// lock, because the voters can extend the leader's lease for that long. Without this rule, it
-    /// would wait no longer than a voter.
+    /// A leader can keep the VIP for 10 minutes without the store, as long as the peers that it has
+    /// listed (its voters) keep promising not to take the lock. An unlisted host cannot tell when
+    /// they stop, so it waits 10 minutes before it takes a lost leader's lock. Without this rule,
+    /// it would wait no longer than a voter.
     UnlistedWaitsLonger,
     /// The voters' promises extend a lease for less than 10 minutes (the vouching limit) after the
     /// store last confirmed the lock. After that time, a host that is not a voter may take the
@@ -109,8 +111,8 @@ pub enum Rule {
     /// The peers' promises not to take the lock extend the leader's lease only while that lease is
     /// still valid. Without this rule, they also revive an expired lease.
     VouchNeedsLiveLease,
-    /// A standby may take the lock away from a live session only if the leader has enabled this in
-    /// its voter list. Without this rule, any voter could do so at will.
+    /// A standby may take the lock away from a live session only if the leader has allowed this in
+    /// its stored list of voters. Without this rule, being on that list would be enough.
     TakeoverNeedsFastList,
     /// A standby takes a lock that is still held no earlier than one lock-delay after it saw the
     /// lock's last change, because each write by the leader renews the lease. Without this rule,
@@ -131,8 +133,9 @@ pub enum Rule {
     /// name or address, the leader forgets the old host. Without this rule, the new host's replies
     /// are credited to the old one, which therefore remains a voter.
     SecretHasOneHost,
-    /// Every daemon registers with the leader and watches the lock, even one that cannot lead and
-    /// so has no session. Without this rule, only hosts with a session would take part.
+    /// A daemon that cannot lead, and so has no session, still registers itself in the store and
+    /// watches the lock. Without this rule, the leader would know only the hosts that are fit to
+    /// lead, and only hosts with a session would watch the lock.
     MemberNeedsNoSession,
     /// A leader that knows that it is unhealthy gives up the VIP. Without this rule, it does so
     /// only while the store confirms its lock.
@@ -167,15 +170,17 @@ pub enum Rule {
     /// Before a host leads under a new trigger key, it waits until the VIP stops answering probes.
     /// If some machine has answered, that wait gets longer. Without this rule, it does not.
     AnswerLengthensWait,
-    /// In a migration from a program such as keepalived, the chosen first leader runs its initial
-    /// probes of the VIP while that program still holds the VIP on the same host. Without this
-    /// rule, probing would start only after the VIP was removed.
+    /// A new group's first leader must probe the VIP for a while before it leads. In a migration
+    /// from a program such as keepalived, the host that the operator has chosen runs these probes
+    /// in advance, while that program still holds the VIP on the same host. Without this rule,
+    /// probing would start only after the program has removed the VIP.
     NamedHostPrepares,
     /// Only a host named in a switchover may do the wait for a new trigger key in advance, while
     /// another program still holds the VIP on that host. Without this rule, every host may.
     OnlyNamedHostPrepares,
-    /// A group's first leader that skipped the usual check that the VIP is unused steps down if
-    /// another machine claims the VIP. Without this rule, it would keep leading.
+    /// A new group's first leader normally probes the VIP for a while, to be sure that it is
+    /// unused. If an operator has let it skip those probes, it steps down when another machine
+    /// claims the VIP. Without this rule, it would keep leading.
     PreparedLeaderStepsDown,
     /// If the first leader of a new trigger key steps down because another machine has the VIP, it
     /// marks the lock as vacant, so that the next host must wait and probe too. Without this rule,
@@ -188,30 +193,32 @@ pub enum Rule {
     /// switchover request with a reserved target. Without this rule, the leader takes the target
     /// for an unknown host, and deletes the request.
     WarningIsHandled,
-    /// A leader without peers prepares for an announced store outage by writing a voter list that
-    /// names only itself. That list lets it keep the VIP during the outage. Without this rule, it
-    /// would write no such list.
+    /// A leader is warned before a planned shutdown costs the store its quorum. If it has no peers
+    /// to extend its lease, it then writes a voter list that names only itself, which lets it keep
+    /// the VIP during the outage. Without this rule, it would write no such list.
     WarnedLeaderListsItself,
     /// A leader lists itself as its only voter, which makes all other hosts wait for minutes if it
     /// fails, only after a warning that the store is about to lose its quorum. Without this rule,
     /// any leader without voters does so.
     LeaderOnlyListNeedsWarning,
-    /// A leader whose voter list names no other host never enables the fast takeover, in which a
-    /// standby takes a lock that is still held. Without this rule, that restriction is lifted.
+    /// A leader whose voter list names no other host never allows the fast takeover, in which a
+    /// standby takes a lock that is still held. Without this rule, such a list could allow it.
     LeaderOnlyListIsNotFast,
     /// A leader relies on a voter list that names only itself once the store has acknowledged the
     /// write. Without this rule, it relies on the list as soon as it has sent it.
     LeaderOnlyListIsConfirmed,
-    /// When warned of a planned store outage, the leader acknowledges by deleting the warning key.
-    /// It does so only after storing the voter list that lets it keep the VIP during the outage.
-    /// Without this rule, it would acknowledge at once.
+    /// Before a machine stops a store server that the quorum needs, it writes a warning key, and
+    /// waits until the leader deletes that key. The leader deletes it only once the store has
+    /// accepted the voter list that lets it keep the VIP during the outage. Without this rule, it
+    /// would delete the key at once.
     WarningWaitsForList,
     /// A warning to the leader that the store is about to lose its quorum expires after 30 s.
     /// Without this rule, it applies for as long as that host leads.
     WarningExpires,
-    /// The leader cancels its preparation for an announced store outage once a peer replies to its
-    /// heartbeats, because that peer can extend its lease instead. Without this rule, the
-    /// preparation would stay in effect.
+    /// A leader that has no peers prepares for an announced store outage by writing a voter list
+    /// that names only itself. Once a peer replies to its heartbeats, the leader disregards the
+    /// announcement, because that peer can extend its lease instead. Without this rule, it would
+    /// write such a list again if the peer went silent.
     VoterEndsWarning,
     /// A read that several groups share serves only the groups that requested it before it was
     /// sent. Without this rule, a group may join a read that is already in flight.
@@ -230,7 +237,8 @@ pub enum Rule {
     /// VIP in time. Without this rule, the leader releases the lock anyway.
     RemainingVipRefusesMove,
     /// Before a planned move, the leader appends `(leaving)` to its name in the lock, so that
-    /// vip-manager removes the VIP. It removes that suffix whenever no move is pending. Without
-    /// this rule, the suffix could stay after a cancelled move.
+    /// vip-manager removes the VIP. If it finds that suffix while no move is pending, for example
+    /// after a restart, it removes the suffix. Without this rule, it would do so only right after
+    /// refusing a move.
     VacatedKeyIsRestored,
 }

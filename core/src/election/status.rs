@@ -73,8 +73,8 @@ pub struct Status {
     pub twin: Option<SocketAddr>,
     /// Why a switchover request was refused, if that happened in the last step.
     pub refused_request: Option<String>,
-    /// The reason for a planned handover that was cancelled in the last step, because vip-manager
-    /// did not remove the VIP from this host.
+    /// Set if this leader cancelled a planned handover in the last step, because vip-manager did
+    /// not remove the VIP from this host. Contains the reason why the handover was planned.
     pub refused_move: Option<StepDownReason>,
     /// Set if, in the last step, this host ended the session of an unresponsive leader or took its
     /// lock. Contains that leader, and for how long its heartbeats had been missing.
@@ -95,8 +95,8 @@ pub struct Status {
     pub address_answers: Option<bool>,
     /// How many standbys get no answer from this leader's VIP. `None` if no standby reports that.
     pub unanswered: Option<Unanswered>,
-    /// Whether this host took over because the VIP was unreachable on the previous leader. If so,
-    /// the VIP is not moved back automatically.
+    /// Whether this leader, while it was still a standby, found the VIP unreachable on the previous
+    /// leader. If so, the VIP is not moved back automatically; only an operator can do that.
     pub came_unanswered: bool,
     /// Another machine that already answers for the VIP, although the group has never had a leader.
     /// This host does not take the lock while that machine answers.
@@ -161,7 +161,8 @@ pub enum VoterSupport {
     NoVoters(NoVotersReason),
 }
 
-/// Why the leader uses a long lease, which makes a failover slower.
+/// Why the leader uses a long lease, which makes a failover slower. With a long lease, standbys
+/// cannot use the fast takeover, in which they take a silent leader's lock after only a short wait.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LongLeaseReason {
     /// Unused: the fence covers every interface.

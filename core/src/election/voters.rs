@@ -59,11 +59,12 @@ use core::time::Duration;
 /// this long after the leader has failed.
 pub const UNLISTED_WAIT: Duration = Duration::from_secs(600);
 
-/// How long a healthy leader may keep the VIP after losing the lock, although another host could
-/// lead.
+/// How long peers keep extending the lease of a leader that has lost the lock, if that leader
+/// considers itself healthy and another host could lead.
 ///
-/// This lets the leader survive a restart of its Consul agent, after which it may be unable to
-/// create a session for two minutes.
+/// This lets the leader survive a restart of its Consul agent. The agent may take two minutes to
+/// report the leader's health check as passing, and the leader cannot create a new session until
+/// then.
 pub(crate) const VOUCH_GRACE: Duration = Duration::from_secs(150);
 
 /// Distinguishes a host from a replacement machine with the same trigger value. A clone may have

@@ -55,9 +55,10 @@ impl Default for Times {
 /// A datagram exchanged between the daemons of a Patroni cluster. It can carry time-limited
 /// promises, such as not to take the VIP.
 ///
-/// Clocks are never compared. The host that makes a promise counts it from when it received the
-/// heartbeat that it is answering. The other host counts from when it sent that heartbeat, which is
-/// earlier, so it never relies on the promise for too long.
+/// The hosts' clocks are never compared. Instead, each heartbeat carries a timestamp, which the
+/// reply echoes. The host that makes a promise counts it from when it received that timestamp. The
+/// other host counts from when it sent the timestamp, which is earlier, so it never relies on the
+/// promise for too long.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Heartbeat {
     /// The sender's clock in nanoseconds, plus a random offset that is chosen once per process.

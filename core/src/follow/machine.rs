@@ -30,8 +30,9 @@ const LINGER: Duration = Duration::from_secs(2);
 /// How many consecutive pings of the VIP must go unanswered before this host may add it, once some
 /// machine has answered. One is not enough, because a reply may be lost.
 ///
-/// The series takes about 2 s. It must be shorter than a new leader's waiting period, so that the
-/// other machine cannot get the VIP back before the series ends.
+/// The series takes about 2 s, which must be less than a new leader waits before it adds the VIP.
+/// Otherwise the other machine could lose the VIP and regain it within one series, and both hosts
+/// would add it at the same time.
 const SILENT_PINGS: u8 = 8;
 
 #[derive(Debug)]
@@ -90,6 +91,8 @@ pub struct Machine {
     inherits_from: Option<Timestamp>,
     /// The peer that has asked this host to hand over the VIP, and is waiting for the reply.
     requester: Option<Requester>,
+    /// The peer to which this host last handed over its lease. If that peer asks again, the reply
+    /// is repeated.
     handed_to: Option<Requester>,
     last_request_id: u128,
     has_started: bool,
@@ -193,8 +196,9 @@ impl Machine {
     }
 
     pub fn position(&self, now: Timestamp) -> Position {
-        // Delay a shutdown until this host has neither the VIP nor a lease. Its last heartbeat can
-        // then tell the other hosts that they may take the VIP without waiting.
+        // Delay a shutdown, up to its deadline, until this host has neither the VIP nor a lease.
+        // Its last heartbeat can then say so. That releases the other hosts from their promises not
+        // to take the VIP, so they need not wait for those to expire.
         let lingers = |at| now < at && !self.own(now).is_idle;
         match &self.state {
             _ if self.stops_at.is_some_and(|at| !lingers(at)) => Position::Stopped,
@@ -228,9 +232,10 @@ impl Machine {
         match event {
             Event::DeadlineReached => {}
             Event::Read { sent, seen } => {
-                // Measure the read, so that a slow store is polled less often. While holding a
-                // lease, measure only successful consistent reads: timeouts during a brief outage
-                // would slow the polling just when the lease needs renewing.
+                // Record how long the read took, because a slow store is polled less often. While
+                // this host has a lease, count only successful consistent reads. Otherwise the
+                // timeouts during a raft election would slow the polling, and the lease would not
+                // be extended promptly once the store is back.
                 let is_measure =
                     self.lease().is_none() || seen.is_some() && !self.is_stale_read(sent);
                 let took = is_measure.then(|| now.since(sent));
@@ -335,8 +340,11 @@ impl Machine {
             if self.seen() != Some(&seen) {
                 self.requests.hurry();
             }
-            // This read may be stale, so it must not grant or extend a lease. It is still safe to
-            // give up the VIP because of it, or to count it towards a new leader's waiting period.
+            // This read may be stale, so it must not grant or extend a lease. It has two safe uses:
+            //
+            // - If it shows another leader, this host gives up the VIP.
+            // - If it shows this host as the new leader, it counts towards the waiting period
+            //   before this host adds the VIP.
             let may_wait = self.params.is_managed && self.lease().is_none() && !self.inherits;
             match seen {
                 Seen::Other(_) => {}
@@ -428,9 +436,10 @@ impl Machine {
             return None;
         };
         if wait.resumes {
-            // Resuming an expired lease takes two reads, the second sent after the first has
-            // returned. During the first, this host may still have told its peers that it has no
-            // lease, and they may have acted on that.
+            // This host's lease has expired, but Patroni's leader key is unchanged, so it may
+            // resume without a new leader's full wait. That takes two reads, the second sent after
+            // the first has returned. While the first was in flight, this host may have told its
+            // peers that it has no lease, and they may act on that.
             return (wait.key.from <= wait.key.to).then_some(wait.key.to);
         }
         let free_at = self.peers.free_at(wait.span()?, wait.has_key())?;
@@ -578,9 +587,9 @@ impl Machine {
     }
 
     fn step_down(&mut self, now: Timestamp) {
-        // Grant a peer's request for the VIP if this host no longer needs it. Also grant it if we
-        // learn the leader only from the local Patroni and that has stopped responding, since we
-        // would never hear of a new leader.
+        // Grant a peer's request for the VIP if this host no longer needs it. Also grant it if the
+        // local Patroni has stopped responding and is our only way to learn who leads, because we
+        // would then never hear of a new leader.
         //
         // An unreachable store is not reason enough. The request may be outdated, and the VIP would
         // then be down until the store is back.

@@ -2,8 +2,9 @@
 
 use core::time::Duration;
 
-/// The timeout of a watch (blocking query), after which it is sent again. It is the sum of Consul's
-/// `wait` time, Consul's jitter (up to 1/16 of `wait`) and an allowance for the round trip.
+/// The client-side timeout of a watch (blocking query), after which the watch is sent again. It
+/// covers Consul's `wait` time, the jitter that Consul adds (up to 1/16 of `wait`), and the network
+/// round trip.
 pub(super) const WATCH_TIMEOUT: Duration = Duration::from_secs(13);
 
 /// The shortest interval between two watch requests if the first one returns without a change.

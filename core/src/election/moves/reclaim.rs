@@ -111,8 +111,9 @@ fn outranks_leader(group: &Standing) -> bool {
     let Some((own, leader)) = group.priority_of(&group.own).zip(leader) else {
         return false;
     };
-    // Compare the configured priorities too. A leader with a failing health check advertises a
-    // lowered priority, but decides for itself when to hand over.
+    // A leader whose health check fails advertises a priority that is lowered by `DEMOTION`. That
+    // alone is no reason to ask it to hand over, because it decides by itself when to do so. So
+    // this host must also outrank the leader's configured priority.
     let configured = leader + if is_demoted(leader) { DEMOTION } else { 0 };
     own > leader
         && group.priority > configured

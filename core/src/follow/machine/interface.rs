@@ -109,11 +109,11 @@ pub enum Action {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Position {
     Standby,
-    /// Patroni has chosen this host as the leader, but another host may still have the VIP.
-    /// Contains the time at which this host expects to add the VIP.
+    /// Patroni has chosen this host as the leader, but it is too early to add the VIP. Contains the
+    /// time at which this host expects to add it, or `None` in these cases:
     ///
-    /// `None` if there is no estimate yet, because the local Patroni does not report leading, or
-    /// Patroni's leader key is missing.
+    /// - The local Patroni says that it does not lead, or its first response is still awaited.
+    /// - Patroni's leader key is missing, and another host may still hold the VIP.
     Waiting(Option<Timestamp>),
     /// This host should have the VIP. `relies_on_promises` is true while no read confirms that this
     /// host leads, and it keeps the VIP only because all other members deny leading or have

@@ -46,9 +46,10 @@ pub(super) struct Owed {
     pub(super) echo: u128,
     pub(super) promise: Duration,
     pub(super) short_for: Duration,
-    /// When this host last promised the peer not to take the VIP. `promised_to` identifies the
-    /// heartbeat that the promise replied to.
+    /// When this host last promised the peer not to take the VIP.
     promised_at: Timestamp,
+    /// The `stamp` of the peer's heartbeat that this host last answered with a promise not to take
+    /// the VIP.
     promised_to: u128,
     /// When this host last made a promise that may have gone to another process of the peer, such
     /// as the one before a restart. The peer's current process cannot release this host from that
@@ -76,8 +77,9 @@ pub(super) struct PeerReport {
 impl Peer {
     /// Returns the initial state for a peer. `at` is when this daemon started.
     ///
-    /// The daemon may have made promises to the peer before it restarted. To be safe, it assumes
-    /// that it has just promised not to take the VIP, and to use only 1 s leases.
+    /// The daemon does not know what it promised the peer before it restarted. So it assumes that
+    /// it made both possible promises at startup, each for the longest possible time: not to take
+    /// the VIP, and to use only 1 s leases.
     pub(super) fn after_start(params: &FollowerParams, at: Timestamp, times: Times) -> Self {
         let until = |rule, time| if params.keeps(rule) { at + time } else { at };
         Self {
@@ -117,7 +119,8 @@ impl Peer {
             false => after + surely(beat.short_for),
         };
         // Accept the peer's promise not to take the VIP only if the peer already knew that this
-        // host holds or wants the VIP. It cancels earlier promises when it sees this host idle.
+        // host holds or wants the VIP. An earlier promise may be void, because the peer cancels its
+        // promises whenever this host reports being idle.
         if busy_since.is_some_and(|since| since <= after) {
             if reported.promised_until < now {
                 reported.promised_since = now;
@@ -135,9 +138,12 @@ impl Peer {
             }),
             Claim::Pending | Claim::Lease => None,
         };
-        // An idle peer does not need our promise not to take the VIP, so cancel it. The peer
-        // ignores any such promise that is still in transit. Keep promises that may have gone to
-        // another daemon process on its host, which could still rely on them.
+        // A peer that neither holds nor wants the VIP does not need our promise not to take it, so
+        // cancel the promise. That is safe even if our latest promise is still in transit, because
+        // the peer ignores promises that answer heartbeats from before it became idle.
+        //
+        // Keep a promise that may have gone to another daemon process on the peer's host, which
+        // could still rely on it.
         let promised_at = match is_later(beat.stamp, self.owed.promised_to) {
             true => self.owed.promised_another_at,
             false => self.owed.promised_at,
@@ -152,9 +158,11 @@ impl Peer {
         is_later(self.owed.echo, beat.stamp)
     }
 
-    /// Records the promises in this host's reply to the heartbeat `stamp`. `promise` is how long
-    /// this host will not take the VIP, and `short_for` is how long it will limit its leases to 1
-    /// s. Both count from `now`.
+    /// Records the promises that this host makes in reply to the heartbeat `stamp`. Both count from
+    /// `now`:
+    ///
+    /// - `promise` is how long this host will not take the VIP.
+    /// - `short_for` is how long it will limit its own leases to 1 s.
     pub(super) fn answer(
         &mut self,
         now: Timestamp,
@@ -216,9 +224,9 @@ impl Peer {
     ) -> Timestamp {
         let is_short =
             from <= self.reported.short_until || !params.keeps(Rule::ShortWaitNeedsAnnouncement);
-        // A lease lasts one lock-delay, or 1 s if the peer has announced short leases. The
-        // announcement says nothing about the time before it arrived, so never return an earlier
-        // time than that.
+        // The peer's lease ends at most one lock-delay after `from`, or 1 s after it if the peer
+        // has announced that it uses only short leases. But the peer may have had a long lease
+        // until that announcement arrived, so the shortened end is never earlier than the arrival.
         match is_short {
             true => (from + SHORT_LOCK_DELAY)
                 .max(self.reported.short_since)
@@ -227,11 +235,12 @@ impl Peer {
         }
     }
 
-    /// Returns when this host is released from its promise not to take the VIP. `from` is when it
-    /// began to wait for the VIP.
+    /// Returns when this host is released from its promise to the peer not to take the VIP. `from`
+    /// is when this host began to wait for the VIP.
     ///
-    /// The peer relies on the promise only while it is Patroni's leader. So the promise ends early
-    /// once the peer's Patroni has denied leading for one whole lock-delay after `from`.
+    /// The peer relies on the promise only while its own Patroni says that it leads. So the promise
+    /// ends early once that Patroni has responded 503 ("not the leader") without a break for one
+    /// lock-delay after `from`.
     pub(super) fn promise_ends(
         &self,
         params: &FollowerParams,

@@ -14,8 +14,9 @@ use crate::follow::params::{FollowerParams, SHORT_LOCK_DELAY};
 use crate::follow::patroni::Answer;
 use crate::follow::rules::Rule;
 
-/// The heartbeat interval while this host neither holds the VIP nor is waiting to add it. At other
-/// times, heartbeats are sent at the faster polling interval.
+/// The heartbeat interval of an idle host: one that has neither the VIP nor a lease, and is not
+/// waiting for one. Any other host sends heartbeats at the shorter interval at which it polls
+/// Patroni's leader.
 const IDLE_INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
@@ -270,8 +271,8 @@ impl Peers {
         let listed = || self.all.values().filter(|peer| peer.is_listed);
         let covers = |peer| self.covers(peer, sent);
         // Extend the lease if all other members have promised not to take the VIP, and the local
-        // Patroni says that it leads. The second condition is needed because the members cancel
-        // their promises if our Patroni keeps denying that it leads.
+        // Patroni says that it leads. The second condition is needed because the other members
+        // query our Patroni too, and cancel their promises if it keeps denying that it leads.
         let confirms_leader = own.is_some_and(|answer| answer.confirms_leader());
         if self.all.values().any(covers)
             && (listed().all(covers) || !params.keeps(Rule::EveryMemberPromises))
@@ -279,9 +280,9 @@ impl Peers {
         {
             return Some(sent);
         }
-        // The local Patroni must say that it leads, or be a primary that is retaking its lost
-        // leader key in failsafe mode. The latter is no riskier than a Patroni that has not yet
-        // noticed the loss and still says that it leads.
+        // Any other way of extending the lease needs the local Patroni to say that it leads. Also
+        // accept a primary that has lost its leader key and is retaking it in failsafe mode. That
+        // adds no risk, because we already accept a Patroni that has lost the key without noticing.
         let own =
             own.filter(|answer| confirms_leader || is_failsafe && answer.is_primary_without_key())?;
         // If Patroni is paused and lists no other member, do not trust its claim to lead. A paused

@@ -105,9 +105,10 @@ impl Machine {
                     from: late.from + read.every,
                     ..read
                 });
-                // Start polling faster if this host may soon become the leader. A new leader's
-                // waiting period restarts if two reads of Patroni's state are too far apart, so
-                // speeding up only after the first response could be too late.
+                // Start polling faster if this host may soon become the leader. A new leader waits
+                // before it adds the VIP, and that wait restarts if two reads of Patroni's state
+                // are too far apart. If the first response is slow, speeding up only after it
+                // arrives would be too late.
                 if now < self.alert_until || matches!(self.seen(), Some(Seen::Own { .. })) {
                     read.every = read.every.min(self.need(now).every);
                 }
@@ -139,8 +140,9 @@ impl Machine {
     }
 
     fn need(&self, now: Timestamp) -> Need {
-        // Choose a polling interval that tolerates lost or reordered reads: one while waiting to
-        // add the VIP, and two while holding a lease.
+        // Choose a polling interval that tolerates lost or reordered reads. While a new leader
+        // waits to add the VIP, one such read must not restart its wait. While it holds a lease,
+        // two such reads must not let the lease expire.
         let of_wait = self.params.longest_gap() * 2 / 5;
         let length = |lease: &Lease| lease.params().lock_delay();
         let length = match self.state {

@@ -15,8 +15,9 @@ use crate::follow::rules::Rule;
 
 #[derive(Debug)]
 pub(super) struct Wait {
-    /// The modify index of Patroni's leader key in the store, or `None` if the key is missing. In
-    /// that case, this host is waiting to get back a VIP that it held last.
+    /// The modify index of Patroni's leader key in the store, or `None` if the key is missing.
+    /// Without the key Patroni has no leader, and only the host that last had the VIP waits to get
+    /// it back.
     index: Option<u64>,
     /// When the wait's first read was sent. `read_at` is when its latest read was sent.
     pub(super) began: Timestamp,
@@ -176,12 +177,11 @@ impl Wait {
         };
     }
 
-    /// Returns how much of a new leader's wait for the VIP has been completed, as a period of time.
-    /// Throughout that period, the leader key was unchanged, and the local Patroni never responded
-    /// 503 ("not the leader").
+    /// Returns the period that counts towards a new leader's wait before it adds the VIP.
+    /// Throughout that period, Patroni's leader key was unchanged, and the local Patroni never
+    /// responded 503 ("not the leader").
     ///
-    /// Returns `None` if Patroni's latest response was 503, or if its first response is still
-    /// awaited.
+    /// Returns `None` if the local Patroni's latest response was 503, or if it has yet to respond.
     pub(super) fn span(&self) -> Option<Span> {
         match self.patroni {
             Patroni::NotQueried => Some(self.key),

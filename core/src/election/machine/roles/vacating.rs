@@ -40,7 +40,8 @@ enum Step {
 
 impl Vacating {
     /// Starts waiting for vip-manager to remove the VIP from this host. `named_at` is when this
-    /// host learned that it had become the leader.
+    /// host learned that it had become the leader. The first check is due shortly after that time,
+    /// once vip-manager has had a chance to add the VIP.
     pub(crate) fn new(now: Timestamp, named_at: Timestamp) -> Self {
         Self {
             step: Step::CheckAt(named_at + ADDING),
@@ -72,8 +73,9 @@ impl Vacating {
         }
     }
 
-    /// Keeps the session and its liveness check alive while vip-manager removes the VIP. The
-    /// regular renewals have already stopped if this host is stepping down.
+    /// Keeps the session and its liveness check alive while vip-manager removes the VIP. Call this
+    /// only if this host has already begun to give up its lock, because the regular renewals stop
+    /// at that point.
     pub(crate) fn keep_session_alive(
         &mut self,
         core: &mut MachineContext,

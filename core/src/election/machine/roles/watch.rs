@@ -22,8 +22,9 @@ use crate::election::time::Timestamp;
 #[derive(Debug)]
 pub(crate) struct Watches {
     all: Vec<Watch>,
-    /// The highest store index returned by any read. It is 0 until the first consistent read has
-    /// completed; watching starts only after that.
+    /// The store index of the newest read of the lock. It can fall, for example when the store is
+    /// restored from a snapshot. It is 0 until the first consistent read has completed, and
+    /// watching starts only after that.
     seen: u64,
 }
 
@@ -43,8 +44,9 @@ pub(crate) enum Hint {
     MayHaveChanged(LockRead),
     /// The index has fallen. A snapshot was restored, or a lagging server has answered.
     Restored(LockRead),
-    /// The watch returned the same index as before. The key's content may still have changed,
-    /// because restoring a snapshot can reuse an index.
+    /// The watch returned no new index, but the key's content may still have changed. For example,
+    /// the store may have been restored twice, and the second snapshot may happen to have the index
+    /// that this host last saw.
     Same(LockRead),
 }
 

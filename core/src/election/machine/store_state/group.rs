@@ -1,9 +1,9 @@
-//! Pure: the last read of the keys below the trigger key, and since when each candidate has been
-//! registered.
+//! Pure: this host's cached view of its group, such as which hosts are candidates for leadership,
+//! and since when. It comes from the last read of the group's keys in the store.
 //!
-//! Invariant: only a read changes the entries, and safety does not depend on them being current. A
-//! handover checks its successor's entry in the same transaction, and a host that gets the lock
-//! confirms that before it leads.
+//! Invariant: only a read changes the cache, and safety does not depend on it being current. A
+//! handover checks in the same transaction that the successor is still a candidate. And a host that
+//! gets the lock confirms that with the store before it leads.
 
 mod agreement;
 pub(crate) mod check_skew;

@@ -122,25 +122,28 @@ pub(crate) enum Sighting {
     Restored,
 }
 
-/// The maximum number of entries in each of `History`'s queues. Failover can be slower after
-/// restoring a snapshot that is older than all of those entries.
+/// How many past values `History` remembers of each kind: versions of the key, lock states, voter
+/// lists and sessions. If the store is restored from a snapshot that is older than all of them, a
+/// failover can be slower.
 const REMEMBERED: usize = 16;
 
 /// A detected restore: the store shows an older state of the key again.
 #[derive(Debug)]
 struct Restored {
-    /// The store index that separates old writes from new ones: any higher index was written after
-    /// the restore.
+    /// The store index that separates old writes of the lock from new ones: any higher index was
+    /// written after the restore.
     ///
-    /// Consul's indexes keep rising across a restore, so the highest index seen before it is used.
-    /// etcd reuses indexes, so the index of the read that revealed the restore is used.
+    /// - Consul's indexes keep rising across a restore, so this is the lock's highest index seen so
+    ///   far.
+    /// - etcd reuses indexes, so this is the index of the read that revealed the restore.
     index: u64,
     /// Until when a leader that was elected after the snapshot may still have a lease.
     until: Timestamp,
     /// When this host detected the restore.
     since: Timestamp,
-    /// Whether the leader from before the restore may have its lease extended by peers without this
-    /// host's knowledge. This host must then wait much longer than a lock-delay.
+    /// Whether this host must wait much longer than a lock-delay after the store was restored. True
+    /// if the leader from before the restore had peers that extend its lease (voters), and this
+    /// host was not one of them. It then cannot tell when they stop.
     is_unlisted: bool,
 }
 
@@ -178,8 +181,9 @@ impl History {
         };
         self.newest = Some((Version::GONE, known));
         self.switchover_target.take_if(|_| self.has_trace);
-        // On etcd, remember the index at which the key was missing. If the key reappears with a
-        // higher index, it is new; otherwise it was restored from a snapshot.
+        // If the deleted key reappears, it was either recreated or restored from a snapshot. On
+        // etcd, its creation index cannot tell us which. So remember the store's index now, while
+        // the key is missing: only a key with a higher index is new.
         if last.created == REUSES_INDEXES {
             let changed = index;
             self.remember_version(Version { changed, ..last });
@@ -197,8 +201,9 @@ impl History {
         }
     }
 
-    /// Returns whether a Consul restore seems to have revived an old session: the key has a new
-    /// holder, but lacks the flag that every host sets when it takes the lock.
+    /// Returns whether restoring a Consul snapshot seems to have revived an old session. The sign
+    /// is that the key has a different holder than before, but lacks the flag that every host sets
+    /// when it takes the lock. In this case, nothing else reveals the restore.
     fn is_brought_back(&self, state: &LockState) -> bool {
         let before = self.lock.as_ref().and_then(|lock| lock.holder.as_ref());
         let is_other = |by| before.is_some_and(|before| before != by);
@@ -233,8 +238,9 @@ impl History {
             self.led_elsewhere_at = *index;
         }
         match state {
-            // Another program has overwritten the key and erased its flags. That does not release
-            // the lock, so the same host still leads.
+            // Another program has overwritten the key. That erases its flags, which mark it as a
+            // lock and point to the voter list. It does not release the lock, so the same host
+            // still leads.
             LockState::Held {
                 by,
                 is_marked: false,
@@ -255,9 +261,9 @@ impl History {
             }
             LockState::Abandoned { list, value, .. } => {
                 self.guarded_by = *list;
-                // `(vacant)` means that a host has recreated the lock after it was deleted or
-                // overwritten. It may not refer to the last leader's voter list, so treat that list
-                // as unknown.
+                // The value `(vacant)` means that a host has repaired the lock after it was deleted
+                // or overwritten. The repair uses whichever voter list it finds in the store, which
+                // may not be the last leader's. So forget which list that leader used.
                 self.held_under.take_if(|_| value == VACANT);
                 self.lock = Some(SeenLock { holder: None });
             }
@@ -293,8 +299,9 @@ impl History {
 
     /// Returns the session that holds the lock, if any.
     ///
-    /// A key that another program has overwritten no longer looks like a lock. It is still accepted
-    /// as one if the session that holds it belongs to a candidate in this group.
+    /// A flag marks the key as a lock, but another program can erase the flag by overwriting the
+    /// key. A daemon that starts afterwards never sees the flag. It still accepts the key as a lock
+    /// if the session that holds it belongs to a host of this group.
     pub(crate) fn recognise_lock(&mut self, group: &Group) -> Option<SessionId> {
         let holder = self.overwritten.as_ref();
         if self.lock.is_none()
@@ -336,11 +343,13 @@ impl History {
         list.is_some() && self.held_under == list
     }
 
-    /// Returns whether standbys may take the lock directly from `leader`, or have already done so.
-    /// Ending the leader's session would then only delay them.
+    /// Returns whether standbys may take the lock directly from `leader` (the fast takeover), or
+    /// have already done so. This host must then not end the leader's session, which would only
+    /// delay them.
     ///
-    /// The leader permits such a takeover in its voter list. A missing list also gives `true`,
-    /// because the takeover itself deletes the list.
+    /// The leader gives that permission in its voter list. If the list has disappeared, assume that
+    /// it did: a takeover deletes the list, and this host may see the deletion before it sees the
+    /// lock's new holder.
     pub(crate) fn is_for_voters_to_take(&self, leader: &SessionId, group: &Group) -> bool {
         let (lock, held_under) = (&self.lock, self.held_under);
         let list = group.voters().map(|read| &read.voters);
@@ -351,10 +360,11 @@ impl History {
                 .is_some_and(|lock| lock.holder.as_ref() != Some(leader))
     }
 
-    /// Returns whether the last observed leader had voters, and this host was not one of them.
+    /// Returns whether the last leader that this host saw had voters (peers that extend its lease),
+    /// and this host was not one of them.
     ///
-    /// Returns `false` if the voters have changed since. `list_index` is the modify index of the
-    /// current voter list.
+    /// Returns `false` if the voter list was rewritten after this host last saw that leader.
+    /// `list_index` is the modify index of the list that is now in the store.
     pub(crate) fn was_led_without_us(&self, list_index: Option<u64>) -> bool {
         let is_replaced = list_index > Some(self.held_at);
         !is_replaced && self.held_under.is_some_and(|list| !self.was_voter_on(list))
@@ -380,8 +390,9 @@ impl History {
         self.switchover_target.is_some()
     }
 
-    /// Forgets which host an operator picked as the new group's initial leader. From now on, the
-    /// lock can no longer be reset to "never had a leader" on that host's behalf.
+    /// Forgets which host an operator picked as a new group's initial leader. Until this call, that
+    /// host may undo its election if it finds the VIP in use elsewhere, by resetting the lock to
+    /// `(vacant)`, which means "never had a leader".
     pub(crate) fn forget_switchover_target(&mut self) {
         self.switchover_target = None;
     }
@@ -461,8 +472,9 @@ impl History {
         if shown == newest {
             return false;
         }
-        // This exact state was seen before, so it comes from a snapshot. Indexes alone could miss
-        // that if the store has been restored twice.
+        // A state that was seen before is old, whatever its index. Comparing indexes is not enough
+        // after two restores, because the second can bring back a later state that the first had
+        // undone.
         if self.states.contains(&read.state) {
             return true;
         }
@@ -483,7 +495,8 @@ impl History {
     /// Starts a delay after the store was restored from a snapshot. A leader elected after the
     /// snapshot may still have the VIP, so the delay must outlast its lease.
     ///
-    /// Any store index above `index` was written after the restore.
+    /// Any store index above `index` was written after the restore. Such a write can show that a
+    /// host has taken the lock since, which may end the delay early.
     fn wait_for_forgotten_leader(&mut self, now: Timestamp, index: u64, basis: WaitBasis) {
         let mut wait = basis.longest_wait;
         if basis.lacks_lock_delay {
@@ -491,9 +504,10 @@ impl History {
             // that recorded it. Assume the maximum.
             wait = wait.max(MAX_LOCK_DELAY + WAIT_EXTRA);
         }
-        // Find the voter list that the leader used before the restore. If the lock refers to none,
-        // use the last list read from the store: a leader can go on using its list briefly after
-        // the lock has lost the reference.
+        // Find the voter list that the leader used before the restore. Normally the lock pointed to
+        // it. If not, use the last list that was read from the store, because the leader may still
+        // rely on it. A leader that repairs an overwritten lock drops the pointer, but notices that
+        // only at its next read of the lock.
         let (_, unguarded) = core::mem::take(&mut self.newest_list);
         let list = self.guarded_by.or(unguarded);
         // Wait much longer if this host was not one of the previous leader's voters, because they
@@ -559,18 +573,20 @@ impl History {
         }
     }
 
-    /// Returns the time until which this host must not lead, acquire the lock or free it, because
-    /// the store was restored from a snapshot. Returns zero if there is no such restriction.
+    /// Returns the time until which this host must stay passive because the store was restored from
+    /// a snapshot, or zero if it need not.
     ///
-    /// The restore may have erased the record of a leader that still has the VIP.
+    /// The restore may have erased the record of a leader that still has the VIP. Until that
+    /// leader's lease has expired, this host must not acquire or free the lock. It must not lead
+    /// either, even if its own session holds the lock.
     pub(crate) fn forgotten_until(&self) -> Timestamp {
         let restored = self.restored.as_ref();
         restored.map_or(Timestamp::ZERO, |restored| restored.until)
     }
 
-    /// Like `forgotten_until`, but only for the extra-long delay after a snapshot restore. That
-    /// delay applies if other hosts may be extending the previous leader's lease without this
-    /// host's knowledge.
+    /// Returns the end of the delay after the store was restored from a snapshot, but only if it is
+    /// the extra-long delay. That applies if the previous leader had peers that may still be
+    /// extending its lease (voters), and this host was not one of them.
     pub(crate) fn forgotten_unlisted_until(&self) -> Option<Timestamp> {
         let restored = self.restored.as_ref()?;
         restored.is_unlisted.then_some(restored.until)
@@ -587,8 +603,9 @@ impl History {
             return false;
         };
         match state {
-            // Recreating a deleted key involves its own wait of one lock-delay. That is enough,
-            // unless other hosts may still be extending the previous leader's lease.
+            // The key was deleted, and whichever host recreates it waits for one lock-delay anyway.
+            // That can replace the delay after the restore, unless other hosts may still be
+            // extending the previous leader's lease, in which case one lock-delay is too short.
             LockState::Missing => !restored.is_unlisted,
             // The snapshot itself may contain an earlier forced failover, so accept only one that
             // was seen after the restore.

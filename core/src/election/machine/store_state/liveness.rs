@@ -94,8 +94,9 @@ impl Liveness {
         };
         let interval = lease_params.refresh_interval(ttl);
         let wrong = self.registered_leads != Some(leads);
-        // This code gets a chance to refresh about once per interval. Allow it to be slightly
-        // early, or jitter could double the time between refreshes.
+        // The liveness check is refreshed only when a response from the store arrives, which
+        // happens about once per interval. So refresh it even if this response is slightly early.
+        // Waiting for the next one would nearly double the time between refreshes.
         let due = self
             .refreshed_at
             .is_none_or(|at| now >= at + interval * 3 / 4);

@@ -1,7 +1,10 @@
-//! Pure: names this process's sessions, and tracks those that the previous process left behind.
+//! Pure: generates names for this process's sessions, and tracks the sessions that the previous
+//! daemon process on this host left in the store.
 //!
-//! Invariant: a name is not reused once a session may exist under it, and the candidate entries are
-//! searched for the previous process's session only once.
+//! Invariants:
+//!
+//! - A name is never reused once the store may have created a session with it.
+//! - The candidates' registrations are searched only once for a session of the previous process.
 
 use alloc::format;
 use alloc::string::String;

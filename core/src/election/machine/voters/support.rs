@@ -74,8 +74,8 @@ pub(crate) struct VoterSupport {
     /// When a voter's reply was last overdue. `None` once all voters have replied steadily for
     /// `STEADY`.
     missed_at: Option<Timestamp>,
-    /// The start of the most recent silence of any peer: the send time of the last heartbeat that
-    /// the peer answered.
+    /// When a peer last went silent, measured as the send time of the last heartbeat that it
+    /// answered. If several peers have gone silent, this is the latest such time.
     silent_since: Option<Timestamp>,
     /// When the last heartbeat was due. A leader that lists no voter but itself needs no replies,
     /// and extends its lease from this instant.
@@ -97,8 +97,10 @@ pub(crate) struct ListBasis {
     pub(crate) is_fenced: bool,
 }
 
-/// A request that this leader has sent to write or delete its voter list. `number` is the new
-/// list's ID, or `None` for a deletion.
+/// A request that this leader has sent to the store to write or delete its list of voters.
+///
+/// `number` is the new list's ID, which the request also stores in the lock's flags. For a
+/// deletion, `number` is `None`, and the request clears that ID.
 #[derive(Debug)]
 struct SentList {
     number: Option<ListNumber>,
@@ -183,8 +185,9 @@ impl VoterSupport {
     /// Returns the send time of the newest heartbeat that all voters have answered. Each answer is
     /// a promise not to take the lock, so the lease may count from that time.
     ///
-    /// This includes voters named in unacknowledged writes of the voter list. Returns `None` if a
-    /// voter has never answered, or if the store may have no list from this process.
+    /// "All voters" includes those in unacknowledged writes of the voter list, because the store
+    /// may have applied any of these writes. Returns `None` if a voter has never answered, or if
+    /// the store may have no list from this process.
     pub(crate) fn vouched_at(
         &self,
         lease_params: &LeaseParams,
@@ -192,9 +195,9 @@ impl VoterSupport {
     ) -> Option<Timestamp> {
         let active_list = self.active_list?;
         if !self.wrote(Some(active_list)) {
-            // The stored voter list dates from before this daemon restarted. The old process may
-            // have had another write in flight, so we cannot be sure who the voters are until we
-            // have written our own list.
+            // The voter list in the store was written before this daemon restarted. The old process
+            // may have had a newer list in flight, so we cannot be sure who the voters are. Do not
+            // let their replies extend the lease until this process has written its own list.
             return None;
         }
         let each = lease_params.keeps(Rule::EveryListApplies);
@@ -223,9 +226,10 @@ impl VoterSupport {
         }
     }
 
-    /// Returns whether the response to the read `sent` arrived out of order: while it was in
-    /// flight, another response showed a newer state of the lock. Acting on it would make the
-    /// leader forget its latest voter lists.
+    /// Returns whether the response to the read `sent` must be ignored because it arrived out of
+    /// order: while the read was in flight, another response showed a newer state of the lock.
+    /// Going back to the older state would make the leader forget voter lists that it has sent
+    /// since, and that may be active in the store.
     ///
     /// A read sent after that other response is never out of order. If it shows an older state, the
     /// store was restored from a snapshot.
@@ -257,16 +261,17 @@ impl VoterSupport {
         self.wants_confirmation |= lease_params.may_be_direct();
     }
 
-    /// Clears the takeover settings and quorum warnings left from this host's previous time as
-    /// leader. Called when it becomes the leader again.
+    /// Resets two things left from this host's previous time as leader: whether it allowed standbys
+    /// a fast takeover, and any warning of a planned store outage. Called when it becomes the
+    /// leader again.
     pub(crate) fn forget_mode(&mut self) {
         (self.wants_direct, self.must_write) = (false, false);
         (self.obstacle, self.missed_at, self.warning) = (None, None, None);
     }
 
-    /// Returns whether this host was the last holder of the lock, which is now free because our
-    /// session ended. The lock then still contains this host's name and the ID of our voter list.
-    /// If so, also records the lock's index.
+    /// Returns whether our session has lost the lock, and no other host has held the lock since. In
+    /// that case the lock is free, but still contains this host's name and the ID of a voter list
+    /// that this process wrote. If so, also records the lock's index.
     pub(crate) fn is_left_to_us(
         &mut self,
         now: Timestamp,
@@ -327,9 +332,13 @@ impl VoterSupport {
         let usual = params.lease_params;
         let direct = usual.direct();
         let is_kept = basis.is_fenced || !usual.keeps(Rule::LeaseFollowsList);
-        // The first voter list must not enable the fast takeover, which needs a short lease. If the
-        // daemon restarted with that write in flight, it would find no list and take a long lease.
-        // The write could then land, and let a standby take over during that lease.
+        // A voter list can let standbys take over after a short wait, which is safe only with a
+        // short lease. The first list must not allow that; only a list that replaces another may.
+        // Otherwise:
+        //
+        // 1. The daemon sends its first list, and restarts while the write is in flight.
+        // 2. The new process finds no list in the store, and so takes a long lease.
+        // 3. The delayed write is applied, and a standby takes over during that lease.
         let active_list = self.active_list;
         let follows_list = active_list.is_some() || !usual.keeps(Rule::ShortListFollowsList);
         let is_direct = self.wants_direct && is_kept && follows_list;
@@ -348,8 +357,8 @@ impl VoterSupport {
                 && list.address == address
         };
         // Skip the write only if the stored voter list and all unacknowledged writes already have
-        // the wanted content. An unacknowledged write can still be applied later, unless a new
-        // write supersedes it.
+        // the wanted content. An unacknowledged write can still be applied for as long as the
+        // lock's index stays the same. A new write changes that index, and so cancels it.
         let is_right = match self.wrote(active_list) {
             true => self.lists.iter().all(is_as_wanted) && !self.must_write,
             false => active_list.is_none() && !is_guarded,
@@ -382,8 +391,9 @@ impl VoterSupport {
             unlisted_wait: usual.unlisted_wait(),
             hosts: leader.into_iter().chain(others.iter().cloned()).collect(),
         });
-        // Record the new voter list before sending it, because the store may apply it even if we
-        // never get a response.
+        // Record the new voter list before sending it, because the store may apply it at any time,
+        // even if we never get a response. From now on, extending the lease needs replies from the
+        // hosts on this list too.
         self.lists.push(SentList {
             number,
             address,
@@ -458,6 +468,8 @@ impl VoterSupport {
         let mut voters: Vec<&KnownHost> = self.known.iter().collect();
         voters.retain(answering);
         // If several hosts share a name, such as a VM and its clone, make only one of them a voter.
+        // The rest count as non-voters, so they must wait much longer for the lock if this leader
+        // fails.
         voters.dedup_by(|one, other| one.host.value == other.host.value);
         let is_any_ready = voters.iter().any(|voter| voter.is_ready);
         if voters

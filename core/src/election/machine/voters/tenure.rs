@@ -37,8 +37,9 @@ impl Tenure {
     pub(crate) fn follow(&mut self, lease_params: LeaseParams) -> bool {
         let before = self.lease;
         if *before.params() != lease_params {
-            // A longer lease must still end within the time that a leader may go without
-            // confirmation from the store (normally 10 minutes). `Lease::vouched` enforces that.
+            // Recompute the lease with the new timing. A leader may keep the VIP for only a limited
+            // time after the store last confirmed its lock (normally 10 minutes). A longer lease
+            // could exceed that limit, so `Lease::vouched` caps it.
             self.lease = Lease::vouched(lease_params, before.confirmed_at(), self.confirmed_at);
         }
         self.lease.end() < before.end()
@@ -69,8 +70,11 @@ impl Tenure {
     pub(crate) fn vouch(&mut self, now: Timestamp, vouched_at: Timestamp) {
         let lease_params = *self.lease.params();
         let lease = Lease::vouched(lease_params, vouched_at, self.confirmed_at);
-        // Skip small extensions, because each one means updating the VIP's lifetime in the kernel.
-        // Leases enforced by nftables are short and cheap to extend, so skip nothing for them.
+        // Skip small extensions of the lease, because each one means updating the VIP's lifetime in
+        // the kernel. Extend it only about as often as the store confirms the lock.
+        //
+        // The exception is a lease that nftables enforces. It is short and cheap to extend, so
+        // every heartbeat reply extends it.
         let step = match lease_params.is_fenced() {
             true => Duration::ZERO,
             false => lease_params.confirm_interval() * 3 / 4,

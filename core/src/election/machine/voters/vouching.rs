@@ -26,13 +26,14 @@ pub(crate) struct Vouching {
     /// with a new one.
     tenure: VecDeque<SessionId>,
     list: Option<ListNumber>,
-    /// Whether this host believes that the group has no leader, for example because the lock is
-    /// missing or was released. It then extends no host's lease.
+    /// Whether this host believes that the group has no leader, and so extends no host's lease. For
+    /// example, the lock is missing or was released. Or the leader's session has ended, and it had
+    /// listed no peers that could extend its lease.
     is_vacant: bool,
     /// The sessions of former leaders. This host no longer extends their leases.
     over: VecDeque<SessionId>,
-    /// A session that sends heartbeats as the leader without holding the lock, and when this host
-    /// first saw it do so.
+    /// A session that sends heartbeats as the leader although the store shows another session
+    /// holding the lock, and the time at which this host first noticed the conflict.
     unknown_leader: Option<(SessionId, Timestamp)>,
     /// A leader that wants to step down but still holds the lock, and until when this host declines
     /// to extend its lease.
@@ -49,8 +50,8 @@ impl Vouching {
     /// Returns whether this host is willing to extend the lease of `leader`, by promising not to
     /// take the lock.
     ///
-    /// It need not have seen `leader` hold the lock, since this host may be unable to reach the
-    /// store.
+    /// This host need not have seen `leader` hold the lock. It may be the only host that cannot
+    /// reach the store, or the store may have been down since before this process started.
     pub(crate) fn is_for(&self, leader: &SessionId) -> bool {
         let is_suspended = self
             .suspended
@@ -128,8 +129,7 @@ impl Vouching {
             .1
     }
 
-    /// Makes this host decline the requests of the session `leader` to extend its lease, until the
-    /// store shows that session holding the lock.
+    /// Stops extending the lease of `leader`, until the store shows that session holding the lock.
     pub(crate) fn dismiss(&mut self, leader: &SessionId) {
         remember(&mut self.over, leader.clone());
     }

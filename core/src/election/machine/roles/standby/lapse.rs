@@ -33,8 +33,9 @@ impl Standby {
 
     /// Returns when to send the next heartbeat while this host tries to regain its expired lease.
     ///
-    /// These heartbeats delay a takeover by the standbys. They stop after one `lock-delay`, so that
-    /// a host that cannot regain its lease does not block failover forever.
+    /// These heartbeats delay a takeover by the standbys. They stop once the configured
+    /// `lock-delay` has passed. Otherwise a host that cannot regain its lease would block a
+    /// failover forever, because standbys end only the session of a silent leader.
     pub(super) fn beat_deadline(
         &self,
         core: &MachineContext,

@@ -17,12 +17,12 @@ use crate::election::time::Timestamp;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Request {
     Confirmation,
-    /// Recreates the lock after its key was deleted or overwritten. `index` is the key's modify
-    /// index, or `None` if it was deleted.
+    /// Recreates the lock after its key was found missing or overwritten. `index` is the key's
+    /// modify index, or `None` if the key is missing.
     ///
-    /// The previous leader may still have the VIP, so the lock is marked as abandoned, which makes
-    /// every host wait before acquiring it. Its reference to the voter list is restored too, if
-    /// that list still exists.
+    /// A previous leader may still have the VIP. So the lock is written as abandoned (free, but not
+    /// released), which makes every host wait for the lock-delay before acquiring it. If the store
+    /// still has that leader's list of voters, the lock is linked to the list again.
     Mark {
         index: Option<u64>,
     },
@@ -47,10 +47,11 @@ pub(super) enum Request {
         index: u64,
         session: Option<SessionId>,
     },
-    /// Marks an abandoned lock as released, so that other hosts can acquire it at once.
+    /// Marks a lost leader's lock as released, so that other hosts can acquire it at once.
     ///
-    /// This host sends it if it cannot lead, but knows that the previous leader's lease has ended.
-    /// Hosts that do not know this would otherwise wait much longer.
+    /// This host sends the request if it cannot lead itself, but was one of the peers that extended
+    /// the lost leader's lease. Only those peers know when the lease has ended. All other hosts
+    /// would have to wait much longer.
     Free {
         index: u64,
     },
@@ -243,9 +244,9 @@ impl Standby {
             })
         };
         match lock {
-            // This host is still the leader although its session has ended, because its peers have
-            // promised not to take the lock. As long as they renew those promises, reacquire the
-            // lock at once and keep the same voters.
+            // This host's session has ended, but it still has the VIP, because its peers have
+            // promised not to take the lock. As long as they keep renewing those promises,
+            // reacquire the lock at once, and keep the stored list of those peers.
             LockState::Abandoned {
                 index,
                 list: Some(number),
@@ -276,9 +277,9 @@ impl Standby {
                 let voters = core.voters_when_taken(false, true);
                 Some((at, DeadlineReason::Retry, acquire(index, voters)?))
             }
-            // The lock normally refers to the key that lists the leader's voters. That key exists,
-            // but the reference is gone, so someone has overwritten the lock. Restore the reference
-            // first.
+            // The lock's flags normally point to a second key, which lists the leader's voters.
+            // That key exists but the pointer is gone, so someone has overwritten the lock. Restore
+            // the pointer before starting to wait for the lock.
             LockState::Abandoned {
                 index, list: None, ..
             } if core.has_lost_guard() => retry(Request::Mark {
@@ -291,10 +292,12 @@ impl Standby {
                     index: Some(*index),
                 })
             }
-            // Acquire the abandoned lock once the previous leader's lease must have ended.
+            // Acquire the abandoned lock once the previous leader's lease has certainly expired.
             //
-            // A host that is configured with the wrong VIPs should let others lead. If it is able
-            // to release the lock for them, it does that instead, in the next arm.
+            // There is one exception: a host that is configured with the wrong VIPs should let
+            // others lead. If it was one of the previous leader's voters, it releases the lock for
+            // them instead (next arm). Otherwise hosts that were not voters would have to wait much
+            // longer.
             LockState::Abandoned { index, list, value }
                 if can_hold && !(core.is_outvoted() && core.voters_of(*list).is_some()) =>
             {
@@ -305,11 +308,12 @@ impl Standby {
                 let voters = core.voters_when_taken(list.is_some(), false);
                 Some((at, DeadlineReason::WaitedOut, acquire(index, voters)?))
             }
-            // Release the lock for other hosts once the previous leader's lease has ended. This
-            // host was one of that leader's voters, so it knows when that is; non-voters would have
-            // to wait much longer.
+            // This host is not going to lead, so release the lock for the others once the previous
+            // leader's lease has expired. This host knows when that is, because it was one of the
+            // peers that extended the lease. Hosts that were not would have to wait much longer.
             //
-            // The VIP must be off this host first, because it may itself be the previous leader.
+            // The VIP must be off this host first, because this host may itself be the previous
+            // leader.
             LockState::Abandoned { index, list, value }
                 if core.voters_of(*list).is_some() && core.vip.is_off() =>
             {

@@ -63,8 +63,9 @@ impl Standby {
                     self.not_before = now + self.backoff.next(&mut core.rng);
                 }
                 if matches!(request, Request::Mark { index: Some(_) }) {
-                    // Repairing the overwritten lock has failed, possibly because our cached voter
-                    // list is out of date. Let the watch refresh it before retrying.
+                    // The write to repair the overwritten lock has failed. It may have been
+                    // conditional on a cached voter list that has since been deleted from the
+                    // store. Give the watch time to update the cache before retrying.
                     self.not_before = self.not_before.max(now + WATCH_INTERVAL);
                 }
                 None
@@ -72,8 +73,9 @@ impl Standby {
             Request::Acquire { index, voters, .. } => {
                 self.acquired(core, now, sent, index, voters, result)
             }
-            // The store permanently refuses a write that this host needs in order to lead. Give up
-            // our session, which holds the lock, so that another host can lead.
+            // Our session holds the lock, but this host must rewrite the lock before it may lead,
+            // and the store permanently refuses that write. Give up the session, so that another
+            // host can get the lock.
             Request::Reclaim { .. } if result.as_ref().is_err_and(Failure::is_final) => {
                 Some(Next::SessionGone)
             }
@@ -100,11 +102,12 @@ impl Standby {
             self.not_before = now + self.backoff.next(&mut core.rng);
             return None;
         };
-        // Before leading, this host must probe that no other host has the VIP, and then read the
-        // lock. `cleared` identifies that read. If a later read is answered first, accept it
-        // instead, since it also followed the probe.
+        // Before it leads, this host must probe that no other host has the VIP, and then read the
+        // lock. `cleared` identifies that read. If a slow store answers a later read first, accept
+        // the later one instead, since it also followed the probe.
         //
-        // The original read must be recent: after a system suspend, the probe may be outdated.
+        // Do so only if the original read is recent. After a system suspend, that read and its
+        // probe may be far older than the read's timeout.
         let recent = now.before(CALL_TIMEOUT)..=sent.issued_at;
         let is_cleared = |confirmation: &Pending| {
             Some(confirmation.op) == self.cleared && recent.contains(&confirmation.issued_at)
@@ -143,10 +146,10 @@ impl Standby {
                 core.history.record_acquire(now, index, core.wait_basis());
             }
             if core.history.forgotten_until() > now + core.longest_wait() {
-                // The store was restored from a snapshot, and this host would have to wait
-                // unusually long for earlier leases to expire. Each host computes that wait from
-                // what it has seen, so another may be ready sooner. Give up the session to free the
-                // lock.
+                // The store was restored from a snapshot, so a leader elected after the snapshot
+                // may still have a lease. This host would have to wait unusually long for that
+                // lease to expire, for example because it was not one of that leader's voters.
+                // Another host may be ready sooner, so give up the session to free the lock.
                 return Some(Next::SessionGone);
             }
             if now < core.history.forgotten_until() {
@@ -181,8 +184,9 @@ impl Standby {
                 self.wait_for_forgotten_leader(core);
                 return None;
             }
-            // Taking the lock deletes the voter list in the store, so drop our cached copy. With
-            // `Kept`, the write has left the list in place, so the copy is still valid.
+            // Taking the lock normally deletes the voter list from the store, so drop our cached
+            // copy. The exception is a leader that reacquires its own lock with a new session
+            // (`Kept`). Its list stays in the store, even if its lease has expired meanwhile.
             if !matches!(voters, VotersChange::Kept { .. }) {
                 core.voter_support.forget_lists();
             }
@@ -216,11 +220,12 @@ impl Standby {
         None
     }
 
-    /// Delays leading after the store was restored from a snapshot, because a leader that the store
-    /// has forgotten may still have a lease.
+    /// Delays leading after the store was restored from a snapshot. Our session holds the lock, but
+    /// another host, elected after the snapshot, may still have a lease on the VIP.
     ///
-    /// Also stops promising not to take the lock in replies to heartbeats. Such promises would
-    /// extend that leader's lease beyond the delay.
+    /// This host will lead as soon as the delay ends, so that lease must be over by then. It
+    /// therefore stops extending the lease, by no longer answering the other host's heartbeats with
+    /// a promise not to take the lock.
     fn wait_for_forgotten_leader(&mut self, core: &mut MachineContext) {
         core.vouching.refuse();
         self.view = View::Unknown;
@@ -231,9 +236,11 @@ impl Standby {
     /// Handles a consistent read which shows that our session holds the lock. Normally this starts
     /// a lease, and this host leads.
     ///
-    /// The read is not enough if another host may have a takeover request in flight. This host then
-    /// writes to the lock first, which makes that request fail. If it is still leading from its
-    /// previous session, it just continues on its existing lease.
+    /// The read starts no lease if another host may have a takeover request in flight. In that
+    /// case:
+    ///
+    /// - If this host still has a lease from its previous session, it keeps leading on that lease.
+    /// - Otherwise it first writes to the lock, which makes the takeover request fail.
     fn holds(
         &mut self,
         core: &mut MachineContext,

@@ -63,9 +63,12 @@ pub(super) struct HeldLock {
 }
 
 impl HeldLock {
-    /// Returns how long this host must wait before taking the lock away from a silent leader.
-    /// Returns `None` unless the leader's current voter list names this host and allows such a
-    /// takeover.
+    /// Returns how long this host must wait before it takes the lock away from a silent leader
+    /// whose session is still alive. Returns `None` unless all of these are true:
+    ///
+    /// - The leader's stored list of voters names this host, and allows such a takeover.
+    /// - This host has seen the leader hold the lock while that list was in effect.
+    /// - This host is not itself still leading after the loss of its session.
     fn lock_delay(&self, core: &MachineContext) -> Option<Duration> {
         let voters = core.voters_of(self.list)?;
         let is_direct =
@@ -96,8 +99,9 @@ impl HeldLock {
         Some(self.lease_over_at(core)?.before(listening(core)))
     }
 
-    /// Returns the time at which the last check of the lock before a takeover completed. Returns
-    /// `None` if there has been no such read, or if it was sent too early to count.
+    /// Before a takeover, a standby must check the lock once more with a consistent read. Returns
+    /// the time at which the response to that read arrived. Returns `None` if there has been no
+    /// such read, or if it was sent too early (before `read_at`).
     fn confirmed_at(&self, core: &MachineContext) -> Option<Timestamp> {
         let (sent, answered) = self.confirmation?;
         (sent >= self.read_at(core)?).then_some(answered)
@@ -160,10 +164,12 @@ impl Standby {
         }
     }
 
-    /// Returns the time of the next read of the lock, in situations where the VIP may be down: this
-    /// host is about to take over, or its own lease has just expired. Returns `None` otherwise.
+    /// Returns the time of the next consistent read of the lock while the VIP may be down. That is
+    /// the case if this host is about to take over from a silent leader, or if its own lease has
+    /// just expired. Returns `None` otherwise.
     ///
-    /// These reads are urgent, so they do not wait for earlier ones to complete.
+    /// These reads are urgent, so they are sent even if earlier ones are still in flight or have
+    /// failed.
     pub(super) fn urgent_confirmation_at(&self, core: &MachineContext) -> Option<Timestamp> {
         let unproven = self
             .held
@@ -194,8 +200,10 @@ impl Standby {
             let at = self.urgent_confirmation_at(core)?;
             return Some((at, DeadlineReason::Silence, Request::Confirmation));
         };
-        // A heartbeat that did not ask us to extend the lease comes from a leader that is alive,
-        // but whose lease has expired. Give it one lock-delay to recover before taking over.
+        // Check whether the leader is alive but has lost its lease. Such a leader keeps sending
+        // heartbeats, but stops asking us to reply, so its last heartbeat is newer than our last
+        // reply. Before taking over, give it one lock-delay to regain its lease by writing to the
+        // lock.
         let grace = match core.listener.last_heartbeat_at() > core.vouching.last_at() {
             true => held.lock_delay(core)?,
             false => listening(core),

@@ -75,11 +75,12 @@ impl Standby {
         }
     }
 
-    /// Temporarily stops extending the lease of a leader that is trying to step down, provided that
-    /// another host could lead.
+    /// Temporarily stops extending the leader's lease, if the leader wants to step down but still
+    /// holds the lock, and another host could lead.
     ///
-    /// A leader that gets no responses from the store cannot hand over, and could otherwise lead
-    /// indefinitely.
+    /// This handles a one-way network failure, in which the leader's requests reach the store but
+    /// the responses are lost. Such a leader cannot hand over, yet its session keeps being renewed,
+    /// so it would otherwise lead indefinitely.
     pub(crate) fn suspend_holder(
         &self,
         core: &mut MachineContext,

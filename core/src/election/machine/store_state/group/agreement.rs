@@ -1,9 +1,9 @@
 //! Pure: checks whether this host is configured with the same VIPs as the rest of its group. Safety
 //! does not depend on this check.
 //!
-//! Two hosts *differ* if both publish their VIPs, and they have none in common. That is a mistake,
-//! or a change that has not reached all hosts yet. Either way, clients use the last leader's VIPs,
-//! so the hosts that have those VIPs go first.
+//! Two hosts *differ* if both publish their VIPs in the store, and they have no VIP in common. The
+//! cause is a configuration mistake, or a change that has not reached all hosts yet. Either way,
+//! clients use the last leader's VIPs, so hosts with those VIPs are preferred as the next leader.
 
 use alloc::sync::Arc;
 use core::net::IpAddr;
@@ -40,11 +40,11 @@ impl Group {
     }
 
     /// Returns whether this host seems to be configured with the wrong VIPs, and so should let
-    /// another candidate lead.
+    /// another candidate lead. There are two cases:
     ///
-    /// That is the case if it shares no VIP with the last leader, but another candidate does. If no
-    /// leader is known, it is the case if two other candidates agree and this host shares no VIP
-    /// with any candidate.
+    /// - This host shares no VIP with the last leader, but another candidate does.
+    /// - No leader is known. This host shares no VIP with any candidate, but two other candidates
+    ///   agree with each other.
     pub(crate) fn is_outvoted(&self, params: &Params) -> bool {
         let agreeing = |vips: &[IpAddr]| {
             self.others_vips(params)

@@ -20,16 +20,17 @@ use crate::election::status::LongLeaseReason;
 use crate::election::time::Timestamp;
 use crate::election::voters::{ListNumber, VoterKind};
 
-/// How long all peers must answer heartbeats on time before the leader switches back to fast
-/// failover after a late reply. Just under 1 s, to leave time for the write to the store within a
-/// second.
+/// How long all voters must answer heartbeats on time, after a late reply, before the leader allows
+/// fast takeovers again. It is just under 1 s, so that this wait and the following write to the
+/// store take less than a second together.
 const STEADY: Duration = Duration::from_millis(900);
 
 impl VoterSupport {
     /// Returns the lease timing that this leader must use: either `usual`, or a shorter one.
     ///
-    /// The lease must be short whenever standbys may be allowed to take over after a short wait.
-    /// That includes the time just before the leader allows it.
+    /// A leader can allow standbys to take its lock after a shorter wait (the fast takeover), and
+    /// its lease must then be shorter too. The short timing applies from when the leader decides to
+    /// allow that, until the permission is certainly gone from the store.
     pub(crate) fn tenure_params(&self, usual: LeaseParams) -> LeaseParams {
         let is_direct = self.wants_direct || self.may_have_direct_list();
         match is_direct && usual.keeps(Rule::LeaseFollowsList) {
@@ -97,8 +98,9 @@ impl VoterSupport {
         } else {
             self.missed_at.map(|_| LongLeaseReason::MissedVoter)
         };
-        // Shortening the lease makes it expire sooner. Do so only if over half of the short lease
-        // would remain, so that there is time to renew it.
+        // Allowing fast takeovers shortens the current lease without moving its start. Do so only
+        // if more than half of the short lease would remain. Otherwise it could expire before the
+        // next heartbeat replies extend it.
         let shortened = Lease::new(usual.direct(), lease.confirmed_at());
         let may_begin = shortened.left(now) > usual.direct().span() / 2;
         let was_wanted = self.wants_direct;
@@ -184,8 +186,8 @@ impl VoterSupport {
         Some(vouched_at + params.voter_timeout())
     }
 
-    /// Returns the reason why this leader uses, or is switching to, a long lease and thus slower
-    /// failover. Returns `None` if fast failover is in effect.
+    /// Returns the reason why this leader uses, or is switching to, a long lease, which makes a
+    /// failover slower. Returns `None` if standbys may use the fast takeover.
     pub(crate) fn long_lease_reason(&self) -> Option<LongLeaseReason> {
         let in_force = |list: &SentList| list.is_direct && list.number == self.active_list;
         let is_direct = self.lists.iter().any(in_force);

@@ -16,7 +16,8 @@ use crate::election::time::Timestamp;
 use crate::election::voters::{Host, MachineId, VoterKind};
 
 /// How long a standby that has stopped answering heartbeats is presumed dead. The store removes a
-/// dead standby within this time, so one that is still registered afterwards must be alive.
+/// dead standby within this time. One that is still registered afterwards is alive, and only its
+/// datagrams are being lost.
 const PRESUMED_DEAD_FOR: Duration = Duration::from_secs(30);
 
 #[derive(Debug)]
@@ -30,8 +31,9 @@ pub(super) struct KnownHost {
     pub(super) answered: Option<Timestamp>,
     /// When this host's entry was first read from the store.
     met_at: Option<Timestamp>,
-    /// How reliably the peer says that it answers heartbeats. Until its first reply, this is the
-    /// cautious default `Sparse`.
+    /// How reliably the peer answers heartbeats, as stated in its last reply. Until its first
+    /// reply, this is the cautious default `Sparse` (answers only some), which keeps the leader
+    /// from allowing fast takeovers while the peer is a voter.
     pub(super) voter: VoterKind,
 }
 
@@ -104,8 +106,9 @@ impl VoterSupport {
             && silence.is_some_and(|silence| missed < silence && silence < PRESUMED_DEAD_FOR)
     }
 
-    /// Returns the names of the peers that have a live session in the store, but have stopped
-    /// answering heartbeats. Time before `since`, when this host became the leader, is not counted.
+    /// Returns the names of the peers that have a live session in the store, but have answered no
+    /// heartbeat for seconds. Time before `since`, when this host became the leader, is not
+    /// counted.
     pub(crate) fn unreachable_hosts(
         &self,
         now: Timestamp,

@@ -34,9 +34,10 @@ const WARNING_LASTS: Duration = Duration::from_secs(30);
 pub(super) struct Warning {
     index: u64,
     at: Timestamp,
-    /// Whether any peer has answered a heartbeat since the store outage was announced. If so, the
-    /// leader relies on its peers to get through the outage. This is never reset, because a peer
-    /// that then goes silent may really have failed.
+    /// Whether any peer has answered a heartbeat since the store outage was announced. If so, that
+    /// peer can extend the lease during the outage, and the leader need not prepare to lead alone.
+    /// It stays true if the peer then goes silent, because that may be a real failure rather than
+    /// the planned shutdown.
     has_voter: bool,
 }
 
@@ -73,8 +74,9 @@ impl VoterSupport {
         }
     }
 
-    /// Returns whether `request` announces a store outage that this leader is not ready for yet.
-    /// The leader is ready once its voters have extended its lease after the announcement.
+    /// Returns whether `request` announces a store outage, and this leader could not yet keep the
+    /// VIP through it. The leader is ready once all its voters have extended its lease after the
+    /// announcement.
     pub(crate) fn is_unprepared_for(
         &self,
         request: &Request,
@@ -112,8 +114,9 @@ impl VoterSupport {
             )
     }
 
-    /// Returns whether the leader is its own only voter, and so can extend its lease without any
-    /// peer's reply. Unacknowledged writes of the voter list are checked too.
+    /// Returns whether the leader's voter list names no other host, so that the leader can extend
+    /// its lease without any peer's reply. While a write of the list is unacknowledged, both the
+    /// old and the new list must meet that condition.
     pub(crate) fn lists_no_other_host(&self, lease_params: &LeaseParams) -> bool {
         let mut lists = self.lists.iter();
         match lease_params.keeps(Rule::LeaderOnlyListIsConfirmed) {
