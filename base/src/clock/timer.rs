@@ -1,9 +1,10 @@
-//! Applier: multiplexes any number of sleeps onto one `timerfd`.
+//! Applier: an async timer that serves any number of sleeps with one `timerfd`, by keeping it armed
+//! for the earliest deadline.
 //!
-//! Each sleep has an entry in a map sorted by deadline, and the `timerfd` is armed for the
-//! earliest. A single task, spawned by [`Timer::open`], waits for the `timerfd` and wakes the
-//! sleeps that are due. The task ends when the last clone of the timer is dropped. A cancelled
-//! sleep is only removed from the map, so the `timerfd` may fire without waking anything.
+//! The pending sleeps are stored in a map that is sorted by deadline. A single task, spawned by
+//! [`Timer::open`], waits for the `timerfd` and wakes the sleeps that are due. The task ends when
+//! the last clone of the timer is dropped. A cancelled sleep is only removed from the map, so the
+//! `timerfd` may fire without waking anything.
 
 use std::collections::BTreeMap;
 use std::future::Future;

@@ -30,12 +30,15 @@ pub struct Move {
     pub to: String,
 }
 
-/// Returns the moves that spread the leadership of the groups evenly over the hosts. The result is
-/// balanced if no single move would help: a group would move from a host that leads 3 groups to one
-/// that leads 1, but not to one that leads 2.
+/// Plans which groups should change their leader, so that all hosts lead about the same number of
+/// groups.
+///
+/// A group is moved only if that narrows the gap between two hosts. For example, it moves from a
+/// host that leads 3 groups to one that leads 1, but not to one that leads 2. The plan is complete
+/// when no such move is left, so it is empty if the groups are already balanced.
 ///
 /// If every host can lead every group, the number of moves is minimal. The result does not depend
-/// on the order of the hosts in `able`, and is empty if the groups are already balanced.
+/// on the order of the hosts in `able`.
 pub fn plan(groups: &[Placement]) -> Vec<Move> {
     let mut spread = Spread::new(groups);
     while let Some((number, to)) = spread.best_step() {
@@ -70,7 +73,8 @@ struct Spread<'a> {
 enum Cost {
     /// One move fewer: the group is assigned back to its current leader.
     Saved,
-    /// The plan gets no longer or shorter: only the destination of a planned move changes.
+    /// The plan keeps its length: a group that was going to move anyway gets a different
+    /// destination.
     Nothing,
     Move,
 }

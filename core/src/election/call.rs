@@ -86,11 +86,13 @@ pub enum Call {
 /// An atomic transaction on the trigger key, or on keys below it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Change {
-    /// Repairs a deleted or overwritten lock key, by writing it as a lock that no session holds.
+    /// Writes the lock's key in the state "held by no session". This has three uses:
     ///
-    /// - A deleted key is created again, because an acquire needs an index for its compare-and-set.
-    /// - An overwritten key gets back the ID of the last leader's voter list, which names the peers
-    ///   that may still be extending that leader's lease.
+    /// - To create a missing key, because acquiring the lock needs an index for its
+    ///   compare-and-set.
+    /// - To repair an overwritten key. The key gets back the ID of the last leader's voter list,
+    ///   which names the peers that may still be extending that leader's lease.
+    /// - To reset a new group's lock, if its first leader finds that another machine has the VIP.
     MarkAbandoned {
         /// The index that the lock must still have, or `None` if the key must not exist.
         index: Option<u64>,
@@ -119,12 +121,12 @@ pub enum Change {
         entry: Option<String>,
         /// The index that the lock must still have.
         index: u64,
-        /// The session that gets the lock, or `None` to release the lock for other hosts.
+        /// This host's session, which gets the lock. With `None`, the lock is released for other
+        /// hosts instead.
         ///
-        /// The transaction fails unless the session still holds this host's candidate entry. This
-        /// matters if several groups share the session. A group that stops using the session
-        /// deletes its candidate entry, so a delayed takeover cannot give that group the lock
-        /// afterwards.
+        /// The transaction fails if the session is no longer registered as a candidate of this
+        /// group. That stops a delayed takeover after the group has shut down, even if other groups
+        /// keep the session alive.
         session: Option<SessionId>,
     },
     /// Publishes a new list of voters: the peers that extend the leader's lease by promising not to
@@ -141,9 +143,10 @@ pub enum Change {
         /// lock.
         voters: Option<Voters>,
     },
-    /// Marks a failed leader's lock as released, which tells the other hosts that the VIP is gone
-    /// and that they may acquire the lock at once. The sender is a peer that used to extend the
-    /// failed leader's lease, and has waited for that lease to end, but cannot lead itself.
+    /// Marks a failed leader's lock as released, so that other hosts may acquire it at once.
+    ///
+    /// This is sent by a peer that used to extend the leader's lease, but cannot lead itself. The
+    /// peer first waits for that lease to end, because a released lock means that the VIP is gone.
     Free {
         /// The index that the lock must still have.
         index: u64,
@@ -173,12 +176,12 @@ pub enum Change {
         registered: bool,
         /// The session that gets the lock, and its trigger value.
         successor: Successor,
-        /// Whether an operator asked for this handover with a switchover request. If so, the
-        /// transaction also deletes the key that stores the request.
+        /// Whether an operator asked for this handover. If so, the transaction also deletes the
+        /// operator's switchover request from the store.
         ///
-        /// The handover goes ahead even if the operator has withdrawn or replaced the request
-        /// meanwhile. This host has already removed the VIP by then, and a plain release would let
-        /// an arbitrary host take it.
+        /// The handover succeeds even if the operator has since withdrawn or replaced that request.
+        /// This host has already removed the VIP, and merely releasing the lock would let an
+        /// arbitrary host take it.
         requested: bool,
     },
     /// Writes this host's candidate entry, the key that advertises it as fit to lead. The given
@@ -190,8 +193,8 @@ pub enum Change {
     RegisterDemoted(SessionId),
     /// Deletes this host's candidate entry, provided that the given session holds it.
     UnregisterCandidate(SessionId),
-    /// Registers this host as a member: a host that is running, but cannot lead. The member's key
-    /// in the store tells the leader where to send heartbeats. Writing the key needs no session.
+    /// Registers this host as running but unable to lead, so that the leader knows where to send
+    /// its heartbeats. This needs no session.
     RegisterMember,
     /// Deletes a member entry if it has not changed since `index`.
     UnregisterMember {
@@ -215,9 +218,9 @@ pub enum Change {
         session: SessionId,
         /// The state of the lock that a consistent read has shown.
         seen: LockState,
-        /// Whether to change the lock's index even if the lock is free. This cancels any delayed
-        /// request to acquire the lock for `session`, because its compare-and-set then fails. The
-        /// cost is that other hosts must wait for one lock-delay.
+        /// Whether to change the lock's index even if the lock is free. An earlier request to
+        /// acquire the lock for `session` may still be in flight, and a new index makes its
+        /// compare-and-set fail. The cost is that other hosts may have to wait for one lock-delay.
         bumps_index: bool,
         /// Whether the same transaction also deletes the key that advertises this host as a
         /// candidate for leadership.
@@ -231,8 +234,7 @@ pub enum VotersChange {
     /// The voter list is neither checked nor changed, because this host may not access the keys
     /// below the trigger key.
     Ignored,
-    /// The transaction requires the key that stores the voter list to be missing, and fails
-    /// otherwise.
+    /// The transaction expects that the store has no voter list, and fails if it finds one.
     Missing,
     /// The transaction deletes the voter list.
     Deleted,
@@ -387,8 +389,8 @@ pub enum FailureKind {
     Changed,
     /// The store's ACL denied the request.
     Denied,
-    /// The request got no usable response, so it is unknown whether the store has applied it. The
-    /// cause is a timeout, a failed connection, HTTP 5xx or 429, or a malformed body.
+    /// The store gave no usable response: a timeout, a failed connection, HTTP 5xx or 429, or a
+    /// malformed body. The request may or may not have been applied.
     Unavailable,
     /// The store rejected the request as invalid, and would reject a retry too.
     Refused,

@@ -26,8 +26,8 @@ pub struct Candidate {
     pub lock_delay: Duration,
     /// Where the host receives heartbeats, or `None` if it receives none.
     pub contact: Option<Contact>,
-    /// Identifies the machine as a voter: a peer whose promises not to take the lock let the leader
-    /// keep the VIP while the store is down. `None` if the host cannot be a voter.
+    /// The machine's ID, or `None` if the host cannot be a voter. Voters are peers that let the
+    /// leader keep the VIP during a store outage, by promising not to take the lock.
     pub machine: Option<MachineId>,
     /// A fingerprint of the host's configured VIPs, if the entry states one.
     pub addresses: Option<AddressesId>,
@@ -54,8 +54,8 @@ pub struct Member {
     pub index: u64,
     /// Where the host receives heartbeats.
     pub contact: Contact,
-    /// Identifies the machine as a voter: a peer whose promises not to take the lock let the leader
-    /// keep the VIP while the store is down. `None` if the host cannot be a voter.
+    /// The machine's ID, or `None` if the host cannot be a voter. Voters are peers that let the
+    /// leader keep the VIP during a store outage, by promising not to take the lock.
     pub machine: Option<MachineId>,
 }
 
@@ -125,12 +125,14 @@ pub struct GroupRead {
     /// The version of vip-elector in each candidate's and witness's entry that has one, by session.
     /// The text is not validated, and the election does not use it.
     pub versions: Vec<(SessionId, String)>,
-    /// The name and unparsed content of two kinds of keys:
+    /// The keys that are passed on unparsed, as pairs of a name and the raw content:
     ///
-    /// - The status report that each host publishes under `<trigger key>/reports/<trigger value>`.
-    ///   Its name here is the host's name. The election does not use these reports.
-    /// - The keys `held/<IP>` and `removed/<IP>`, which record that the group serves a VIP, or that
-    ///   a VIP was removed. The slash tells them apart from host names.
+    /// - `HOST`: the status report that a host publishes under `<trigger key>/reports/HOST`. The
+    ///   election does not use these reports.
+    /// - `held/<IP>`: records whether the group serves this VIP.
+    /// - `removed/<IP>`: records that an operator has removed this VIP.
+    ///
+    /// The names cannot clash, because a host's name contains no slash.
     pub reports: Vec<(String, Arc<[u8]>)>,
 }
 

@@ -34,12 +34,11 @@ pub enum Seen {
 /// The evaluated state of the health check.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// The Consul agent does not list the check, and the daemon does not treat that as a failure.
-    /// There are two cases:
+    /// The Consul agent does not list the check, but that is not treated as a failure.
     ///
-    /// - The agent has never listed the check.
-    /// - The agent has stopped listing a check to which the session is bound. If that check is
-    ///   really gone, Consul ends the session by itself.
+    /// Usually the agent has never listed the check. This state is also used if a check to which
+    /// the session is bound disappears from the list. The check may only be hidden from the ACL
+    /// token, and if it is really gone, Consul ends the session by itself.
     NeverSeen,
     /// The check passes.
     Passing,

@@ -14,14 +14,15 @@ pub enum Health {
     Good,
     /// Not fit to lead, with the reason for the operator.
     Bad(Explanation),
-    /// The health check has not been seen passing for too long, but is not known to fail. For
-    /// example, the Consul agent is down. In this state a standby does not take over, and a leader
-    /// steps down if a healthy host can lead.
+    /// The health check's last passing result is too old, but the check is not known to fail. This
+    /// happens if the Consul agent is down, for example.
+    ///
+    /// A standby in this state does not take over. A leader steps down if a healthy host can lead.
     Stale,
     /// An operator has drained this host for all of its groups.
     Drained,
-    /// A health check fails on a host with `health-mode: prefer`. In that mode, a failure only
-    /// lowers the host's rank: the host may still lead while no other candidate is healthy.
+    /// A health check fails, but the host has `health-mode: prefer`. It may therefore still lead,
+    /// as long as no other candidate is healthy.
     Failing {
         /// The reason for the operator.
         reason: Explanation,

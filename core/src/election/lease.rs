@@ -61,9 +61,11 @@ pub const STRICT_LOCK_DELAY: Duration = Duration::from_millis(2500);
 /// less than a second.
 pub const DIRECT_LOCK_DELAY: Duration = Duration::from_millis(850);
 
-/// The longest lock-delay that allows the fast takeover, in which a standby does not wait for a
-/// dead leader's session to end. With a longer delay, the store would end that session first, and
-/// the standby would have to wait for the lock-delay all over again.
+/// The longest lock-delay that allows the fast takeover, in which a standby takes the lock without
+/// waiting for a dead leader's session to end.
+///
+/// With a longer lock-delay, the store would end that session before the standby's wait is over.
+/// The standby would then have to wait for the lock-delay all over again.
 pub const LONGEST_DIRECT_LOCK_DELAY: Duration = Duration::from_secs(2);
 
 /// The minimum number of heartbeat intervals that must fit into the lock-delay of the fast
@@ -82,19 +84,23 @@ const MIN_HEARTBEAT_TIMEOUT: Duration = Duration::from_millis(600);
 
 /// The minimum heartbeat timeout if the lock-delay is below `STRICT_LOCK_DELAY` (2.5 s).
 ///
-/// A failover leaves the VIP down for about one lock-delay. If that is short, replacing a leader
-/// that was only paused costs less downtime than waiting longer for it.
+/// This is lower than the usual minimum, because a false alarm is cheap here: it takes the VIP down
+/// for only about one short lock-delay. Waiting longer for a leader that might only be paused would
+/// cost more downtime than it saves.
 const MIN_HEARTBEAT_TIMEOUT_IF_SHORT: Duration = Duration::from_millis(400);
 
-/// The longest interval between refreshes of the daemon's liveness check, on a host where the
-/// kernel cannot end the VIP within the lease (a short lock-delay, and no nftables fence).
+/// The longest interval between refreshes of the daemon's liveness check, on a host with a short
+/// lock-delay and no nftables fence.
 ///
-/// If the daemon dies on such a host, its session must last until the kernel has nearly removed the
-/// VIP. The session ends when the check expires, so the last refresh must be recent.
+/// If the daemon dies on such a host, the kernel may remove the VIP only after the lease has ended.
+/// Standbys must be held back for longer, so the session must not end too early. The session ends
+/// when the liveness check expires, so that check must have been refreshed shortly before the
+/// crash.
 ///
-/// A refresh is due after 300 ms (three quarters of this interval), and is sent with the next lock
-/// confirmation, at most 333 ms later. These 633 ms plus [`KERNEL_LATENESS`] fit into the two
-/// seconds that [`LeaseParams::min_liveness_ttl`] reserves.
+/// With this value, the last refresh is at most 633 ms old: it is due after 300 ms (three quarters
+/// of the interval), and waits up to 333 ms for the next read of the lock.
+/// [`LeaseParams::min_liveness_ttl`] reserves two seconds, which covers these 633 ms plus
+/// [`KERNEL_LATENESS`].
 const STRICT_REFRESH_INTERVAL: Duration = Duration::from_millis(400);
 
 /// The settings of a group from which its leases are computed.
@@ -225,9 +231,10 @@ impl LeaseParams {
 
     /// Returns the value for the `LockDelay` field of this host's Consul sessions.
     ///
-    /// If the fast takeover is available, this is its short lock-delay, so that Consul does not
-    /// refuse a standby that has waited long enough. That is safe, because standbys enforce the
-    /// lock-delay with their own timers.
+    /// A leader may switch between a long lock-delay and a short one (for the fast takeover), but
+    /// its session has only one value. The session gets the short one if that is available, or
+    /// Consul would refuse the lock to a standby that has waited long enough. This is safe, because
+    /// standbys enforce the lock-delay with their own timers.
     pub fn session_lock_delay(&self) -> Duration {
         self.direct().lock_delay
     }
@@ -278,9 +285,12 @@ impl LeaseParams {
         self.lock_delay
     }
 
-    /// Returns the longest time for which a leader may keep the VIP on its voters' promises alone,
-    /// without the store. A host that is not among those voters must wait this long after the
-    /// leader has failed.
+    /// Returns the longest time for which a leader may keep the VIP without the store, normally 10
+    /// minutes.
+    ///
+    /// During that time, the leader relies on peers that promise not to take the lock. A host that
+    /// is not one of those peers cannot tell when the promises stop, so it must wait this long
+    /// before it replaces a failed leader.
     pub(crate) const fn unlisted_wait(&self) -> Duration {
         self.unlisted_wait
     }
@@ -327,9 +337,9 @@ impl LeaseParams {
         let third = ttl / 3;
         let spare = ttl.saturating_sub(self.direct().lock_delay) / 2;
         if self.may_be_direct() && spare >= STRICT_REFRESH_INTERVAL {
-            // Keep more than one lock-delay of the check's TTL in reserve. If this leader dies, a
-            // standby can then finish its fast takeover before the check expires. An earlier expiry
-            // would end the session, and restart the standby's wait.
+            // Refresh often enough that the liveness check outlives a crashed daemon by more than
+            // one lock-delay. A standby needs that long for a fast takeover. If the check expired
+            // sooner, the store would end the session, and the standby's wait would start over.
             third.min(spare)
         } else if self.kernel_suffices() || !self.manage_vip {
             third
@@ -351,9 +361,9 @@ impl LeaseParams {
         };
         let few = (interval * MISSED_HEARTBEATS).max(min);
         if !self.keeps(Rule::HeartbeatTimeoutOutlastsKernel) || self.is_fenced() {
-            // Cap the timeout at the lock-delay. A fast takeover is due one lock-delay after the
-            // last heartbeat, and a standby sleeps until this timeout, so a longer one would make
-            // it late.
+            // A fast takeover is due one lock-delay after the last heartbeat. A standby sleeps
+            // until the heartbeat timeout expires, so cap that timeout at the lock-delay, or the
+            // standby would wake up too late.
             return match self.may_be_direct() && self.direct() == *self {
                 true => few.min(self.lock_delay),
                 false => few,
@@ -402,9 +412,9 @@ impl LeaseParams {
 
     /// Returns how long the store may take to confirm that this host holds the lock.
     ///
-    /// The lease counts from the request, so a slow response uses it up. The remainder must allow
-    /// an address lifetime of one second or, with a short lock-delay, last until the next
-    /// confirmation.
+    /// A lease starts when the request is sent, so a slow response leaves little of it. Normally,
+    /// enough must be left to give the VIP its minimum lifetime (`valid_lft`) of one second. With a
+    /// short lock-delay, enough must be left to last until the next confirmation.
     pub fn longest_answer(&self) -> Duration {
         match self.is_removed_in_time() {
             true => self.longest_answer_for_lifetime(),
@@ -497,11 +507,12 @@ impl Lease {
         }
     }
 
-    /// Starts a lease that is granted by peers (the voters) instead of the store. Each has promised
-    /// not to take the lock, in reply to a heartbeat sent at `requested_at` or later.
+    /// Starts a lease that is granted by peers (the voters) instead of the store. Each voter has
+    /// promised not to take the lock, in reply to a heartbeat sent at `requested_at` or later.
     ///
-    /// Other hosts have promised nothing. They may take the lock 10 minutes after the store last
-    /// confirmed it (`confirmation_at`), so the lease always ends before that.
+    /// Hosts that are not voters have promised nothing, and wait for only 10 minutes. The lease is
+    /// therefore capped: it ends less than 10 minutes after `confirmation_at`, when the store last
+    /// confirmed this host's lock.
     pub(super) fn vouched(
         params: LeaseParams,
         requested_at: Timestamp,
@@ -571,8 +582,8 @@ impl Lease {
     /// Returns the last instant at which the VIP's lifetime should be refreshed under this lease.
     /// Soon after it, even the minimum lifetime of one second could outlast the lease.
     ///
-    /// With a lock-delay below 2.5 s, no lifetime fits into the lease anyway, so this returns the
-    /// end of the lease.
+    /// With a lock-delay below 2.5 s, the lifetime is not expected to end within the lease, so this
+    /// returns the end of the lease.
     pub(crate) fn last_refresh(&self) -> Timestamp {
         let reserve = KERNEL_LATENESS + Duration::from_secs(1) + TIMER_LATENESS;
         if self.params.lock_delay < STRICT_LOCK_DELAY {

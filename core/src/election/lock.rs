@@ -12,15 +12,15 @@ use crate::election::voters::ListNumber;
 pub struct LockRead {
     /// The index that the next watch continues from. Never 0.
     pub index: u64,
-    /// The store's index at which the key was created, or 0 if there is no key. On etcd, creation
-    /// indexes are not unique, so this is always [`REUSES_INDEXES`].
+    /// The store's index at which the key was created, or 0 if there is no key. On etcd, this is
+    /// always the placeholder [`REUSES_INDEXES`].
     pub created: u64,
     /// The state of the lock.
     pub state: LockState,
 }
 
-/// The creation index that is reported for every key on etcd. The real index cannot identify a key
-/// there, because etcd reuses indexes after a restore from a snapshot.
+/// The placeholder that stands in for every key's creation index on etcd. The real index cannot
+/// identify a key there, because etcd reuses indexes after a restore from a snapshot.
 pub const REUSES_INDEXES: u64 = 0;
 
 /// A consistent read of the lock that was made during startup, before the group's state machine
@@ -55,8 +55,8 @@ pub enum LockState {
         is_marked: bool,
         /// Whether the key's value ends with [`LEAVING`]. That suffix is stripped from `value`.
         is_leaving: bool,
-        /// The number of the active voter list (the peers that extend the leader's lease), as
-        /// recorded in the lock. `None` if the lock records no list.
+        /// The ID of the active voter list, which names the peers that extend the leader's lease.
+        /// `None` if the lock refers to no list.
         list: Option<ListNumber>,
     },
     /// The last leader released the lock after removing its VIP, so the lock can be acquired
@@ -131,8 +131,8 @@ impl LockState {
         }
     }
 
-    /// Returns the number of the active voter list (the peers that extend the leader's lease), if
-    /// the lock records one.
+    /// Returns the ID of the active voter list, which names the peers that extend the leader's
+    /// lease. Returns `None` if the lock refers to no list.
     pub const fn list(&self) -> Option<ListNumber> {
         match self {
             Self::Held { list, .. } | Self::Abandoned { list, .. } => *list,

@@ -76,11 +76,11 @@ use crate::election::voters::VOUCH_GRACE;
 /// other requests have their own timeouts.
 const CALL_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// How long a host postpones its less urgent store requests after the lock has gone to another
+/// How long a host postpones its less urgent store requests after the lock has gone to a new
 /// leader.
 ///
-/// The new leader confirms the lock with a read at that moment, and a read that overlaps with
-/// another request takes several times as long.
+/// The new leader must read the lock before it can add the VIP. That read takes several times as
+/// long if the store is handling another request at the same time.
 const LOW_PRIORITY_DELAY: Duration = Duration::from_millis(50);
 
 /// The election state machine of one group.
@@ -234,8 +234,8 @@ impl Machine {
         self.core.outbox.take()
     }
 
-    /// Updates the state machine's knowledge without running it. The observation takes effect in
-    /// the next call of `step`.
+    /// Passes information to the state machine without running it, so nothing is decided or sent.
+    /// The information takes effect in the next call of `step`.
     pub fn observe(&mut self, observation: Observation) {
         match observation {
             Observation::Fence { works } => self.core.vip.set_fence_works(works),
@@ -247,12 +247,12 @@ impl Machine {
         }
     }
 
-    /// Returns whether this leader would step down if another machine announced the VIP. If so, the
-    /// caller must report such an announcement as [`Event::Probed`].
+    /// Returns whether the caller must report other machines' announcements of the VIP, as
+    /// [`Event::Probed`]. Such a report makes this leader step down.
     ///
-    /// This applies only in a new group. Its first leader normally probes for a while that the VIP
-    /// is unused. If an operator has let it skip that wait, it watches for conflicts afterwards
-    /// instead.
+    /// This is needed only at the start of a new group. Normally, its first leader probes for a
+    /// while beforehand to make sure that the VIP is unused. An operator can let it skip those
+    /// probes, and it then watches for a conflict while it leads.
     pub fn heeds_claims(&self) -> bool {
         self.core.first_leader.skips_wait() && self.leads()
     }
@@ -294,9 +294,9 @@ impl Machine {
         let Some(voters) = self.core.last_list_with_us() else {
             return false;
         };
-        // Find out whether the leader's lease is short. Its last heartbeat is the freshest
-        // evidence. A host that is not a candidate keeps no heartbeats, so it uses the lock-delay
-        // that the leader has published in the store instead.
+        // A lease is short if its lock-delay is below the usual one. The leader's last heartbeat
+        // gives the freshest evidence of that, but only candidates store heartbeats. Other hosts
+        // use the lock-delay that the leader has published in the store.
         let is_quick = self.core.listener.leader_has_short_lease(&self.core.params);
         let is_quick =
             is_quick.unwrap_or(voters.lock_delay < self.core.params.lease_params.lock_delay());
@@ -410,11 +410,11 @@ impl Machine {
         self.state = state;
     }
 
-    /// Returns whether this host is watching the lock and the other hosts.
+    /// Returns whether this host is currently watching the lock and the other hosts in the store.
     ///
-    /// The host does so while it has a session, and after a request for a new session has failed.
-    /// It pauses during an ordinary change of session, because its requests would delay the next
-    /// leader's.
+    /// It does so while it has a session, and also if it has tried and failed to get one. It pauses
+    /// while it replaces its session in the normal way, as after a handover. That keeps the store
+    /// free for the new leader's requests.
     fn takes_part(&self) -> bool {
         let core = &self.core;
         self.state.live_session().is_some()
@@ -430,7 +430,8 @@ impl Machine {
     fn vouched(&mut self, now: Timestamp, answers: &[VoterAnswer]) {
         let mut is_answered = false;
         for answer in answers {
-            // A reply echoes the time at which we sent the request. A time in the future is forged.
+            // Each reply echoes the send time of the heartbeat that it answers. A time in the
+            // future means that the reply is forged.
             let sent_at = Timestamp::from_sequence(answer.vouch_request);
             if sent_at <= now {
                 let support = &mut self.core.voter_support;

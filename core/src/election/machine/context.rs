@@ -166,8 +166,10 @@ impl MachineContext {
             .max(self.params.lease_params.lock_delay() * self.params.pacing.watch_lock_delays)
     }
 
-    /// Returns the longest known lock-delay, plus a margin. A leader can lose the lock without
-    /// noticing, so it may keep the VIP for this long after the lock was seen to be free.
+    /// Returns the longest known lock-delay, plus a margin.
+    ///
+    /// A leader can lose the lock without noticing, and then keeps the VIP until its lease ends. So
+    /// a standby waits this long after a consistent read has shown the lock as free.
     pub(super) fn longest_wait(&self) -> Duration {
         self.lock_delays.longest_wait(&self.params.lease_params)
     }

@@ -38,8 +38,8 @@ pub enum Event {
     Remembered {
         /// The id from [`Action::Remember`].
         op: OpId,
-        /// Whether the file no longer contains an outdated session record. This is `true` if the
-        /// write has succeeded, and also if it has failed but the old file was removed.
+        /// Whether the next process is safe from reading an outdated session record. `true` if the
+        /// new record was written, or if at least the old file was removed.
         kept: bool,
     },
     /// A datagram with a valid signature has arrived from another host.
@@ -99,30 +99,31 @@ pub enum Event {
     Moved(Option<Contact>),
     /// This host's health has changed.
     Health(Health),
-    /// Announces that the process is about to stop: [`Event::Stop`] will follow. The host withdraws
-    /// as a candidate now. It keeps answering heartbeats until the stop, because the leader's lease
-    /// may depend on those answers.
+    /// The process is about to shut down, and [`Event::Stop`] will follow. The host stops being a
+    /// candidate now, but keeps answering heartbeats, because the leader's lease may depend on its
+    /// replies.
     Withdraw,
     /// The machine must give up the VIP, the lock and the session, and then stop.
     Stop,
-    /// Permits this group to give up its lock now, if it still wants to. A process with many groups
-    /// uses these permits to limit how many of them hand over at the same time.
+    /// It is this group's turn to give up its lock, if it still wants to. In a process with many
+    /// groups, they take turns, so that they do not all hand over at once.
     Permit,
 }
 
 /// A fact that the driver reports with [`Machine::observe`](super::Machine::observe) before a step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Observation {
-    /// Whether the kernel can mute a VIP. Until the first report, the machine assumes that it cannot.
+    /// Whether nftables can drop the VIP's packets when a lease ends. This is assumed to be `false`
+    /// until it is first reported.
     Fence { works: bool },
     /// The process's shared UDP socket has answered heartbeats for this group, promising the leader
     /// not to take the lock. The last such promise was made at or before `at`.
     Vouched { at: Timestamp },
-    /// The process has been running and listening for heartbeats all the time between the previous
-    /// call of `Machine::step` and `until`.
+    /// The process has been listening for heartbeats without interruption, from the previous call
+    /// of `Machine::step` up to `until`.
     ///
-    /// Without this report, the machine would take a long gap between two calls for a frozen
-    /// process, and would not blame the leader for heartbeats that are missing in that gap.
+    /// Without this report, a long gap between two calls looks as if the process had been frozen.
+    /// The state machine would then ignore the heartbeats that were missing during that gap.
     Listened { until: Timestamp },
 }
 
@@ -132,7 +133,7 @@ pub enum Action {
     /// Send this request to the store at once, and report its result with [`Event::Completed`]
     /// before `timeout` is over.
     Call {
-        /// The id to report the result with.
+        /// The ID of this request. Pass it back in `Event::Completed`.
         op: OpId,
         /// The request.
         call: Call,
@@ -142,7 +143,7 @@ pub enum Action {
     /// Write this session record to disk for the next process, in order with the store requests,
     /// and report the result with [`Event::Remembered`].
     Remember {
-        /// The id to report the result with.
+        /// The ID of this write. Pass it back in `Event::Remembered`.
         op: OpId,
         /// The session record, which replaces the previous one.
         record: SessionRecord,

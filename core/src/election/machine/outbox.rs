@@ -19,9 +19,9 @@ use crate::election::time::Timestamp;
 #[derive(Debug)]
 pub(crate) struct Outbox {
     last_op: u64,
-    /// `None` in production. The simulation sets this when it disables
-    /// [`Rule::StaleAnswersDropped`] to show that the rule is needed: all requests of one kind then
-    /// reuse the ID stored here.
+    /// The ID that all requests of each kind share. Always `None` in production, where IDs are
+    /// unique. The simulation reuses IDs on purpose, to show that the protocol fails without
+    /// [`Rule::StaleAnswersDropped`].
     ids_by_kind: Option<BTreeMap<String, OpId>>,
     actions: Vec<Action>,
 }

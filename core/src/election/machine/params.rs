@@ -79,12 +79,12 @@ pub struct Options {
     /// The check that must pass before this host adds a VIP that is new to the group. With `None`,
     /// no VIP is treated as new.
     pub new_address_check: Option<NewAddressCheck>,
-    /// Whether the option `address-lifetime` is set. With it, the VIP may stay on the interface,
-    /// muted, long after the lease has ended.
+    /// Whether the option `address-lifetime` is set. It lets the VIP stay on the interface long
+    /// after the lease has ended, while nftables drops its packets.
     ///
-    /// A VIP that is found at startup then does not prove that no other host has led meanwhile. The
-    /// daemon therefore removes it, and probes before adding it again. Removing comes first because
-    /// the kernel drops ping replies from an address that it has itself.
+    /// With this option, a VIP that is found at startup may be a leftover, and another host may
+    /// have led since. So the daemon removes the VIP, and probes before adding it again. It cannot
+    /// probe first, because the kernel drops ping replies from an address that it has itself.
     pub has_long_lifetime: bool,
     /// Whether a leader hands over if no standby can reach its VIP.
     pub hands_over_if_unreachable: bool,
@@ -151,9 +151,9 @@ impl Params {
     /// Returns how long a leader waits for a peer's reply to a heartbeat before it considers that
     /// peer missing.
     ///
-    /// With the fast takeover, the lease is short and depends on these replies. The timeout is then
-    /// at most half of the lease, which leaves the other half for changing the list of voters in
-    /// the store.
+    /// A short lease, as used for the fast takeover, lasts only while all listed peers reply. The
+    /// timeout is then at most half of the lease. That leaves the other half for removing the
+    /// missing peer from the list in the store.
     pub(crate) fn voter_timeout(&self) -> Duration {
         let interval = self.options.peer_interval.unwrap_or_default();
         let lease_params = &self.lease_params;

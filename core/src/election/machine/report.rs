@@ -1,4 +1,4 @@
-//! Pure: the state that the election machine reports to the rest of the daemon.
+//! Pure: the getters through which the rest of the daemon reads the state of a group's election.
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -96,9 +96,11 @@ impl Machine {
         core.params.lease_params.is_managed().then(shown)
     }
 
-    /// Returns the hosts that reach the store, but have not been heard by UDP for a long time. For
-    /// a leader, these are the hosts that do not reply to its heartbeats. For a standby, it is the
-    /// leader.
+    /// Returns the names of the hosts that are connected to the store, but have sent this host no
+    /// UDP datagram for a long time.
+    ///
+    /// A leader checks all its peers, which should reply to its heartbeats. A standby checks only
+    /// the leader, which should send them.
     fn unreachable_hosts(&self) -> Vec<String> {
         let (core, now) = (&self.core, self.now);
         let sends_vouch_requests =
@@ -118,13 +120,15 @@ impl Machine {
     }
 
     /// Returns the IP addresses of the group's known hosts, so that
-    /// [`ProbeForHolder`](super::Action::ProbeForHolder) can tell them from outside machines.
+    /// [`ProbeForHolder`](super::Action::ProbeForHolder) can tell an old leader from an unrelated
+    /// machine.
     ///
-    /// For example, a group has two VIPs, and an unrelated server uses one of them. That server
-    /// does not block a takeover, but the caller must not add the duplicated VIP.
+    /// An unrelated machine that has only some of the VIPs does not block a takeover. For example,
+    /// if a printer uses one of two VIPs, this host may lead, but the caller must add only the
+    /// other VIP.
     ///
-    /// Returns `None` if an outside machine must block the takeover too. That is so while the
-    /// program that managed the VIPs before, such as keepalived, may still be running.
+    /// Returns `None` to turn this exception off during a migration, while keepalived or a similar
+    /// program may still have the VIPs on another machine.
     pub fn hosts_if_duplicates(&self) -> Option<Vec<IpAddr>> {
         (!self.core.may_have_conflicting_host()).then(|| self.core.old_holder.hosts())
     }
@@ -135,15 +139,16 @@ impl Machine {
         let own = self.core.params.value.as_str();
         let (mut rank, mut standbys) = (0, 0);
         for other in self.core.group.host_values().filter(|host| *host != own) {
-            // The loop skips this host and includes the leader, so the total equals the number of
-            // standbys.
+            // Count every other host. That wrongly includes the leader and leaves out this standby,
+            // so the two errors cancel out.
             standbys += 1;
             rank += u32::from(other < own && leader.is_some_and(|leader| leader.value != other));
         }
         (rank, standbys)
     }
 
-    /// Returns the VIPs that are new to the group, and the state of their wait.
+    /// Returns the newly configured VIPs that the group does not use yet, and the progress of
+    /// checking that no other machine has them.
     pub fn new_addresses(&self) -> &NewAddresses {
         self.core.new_addresses.addresses()
     }

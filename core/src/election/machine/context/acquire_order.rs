@@ -20,10 +20,11 @@ const RANK_PAUSE: Duration = Duration::from_millis(30);
 /// locks of all groups.
 const RANK_DELAY_IF_VACANT: Duration = Duration::from_secs(1);
 
-/// The longest gap between the turns of equal-priority candidates at acquiring a new group's lock.
+/// The longest gap between the turns that candidates of equal priority take at acquiring a new
+/// group's lock. It applies only while they have seen no other leader.
 ///
-/// The gap is half a lock-delay, up to this limit. It grows with the lock-delay because sites with
-/// many groups have a long one, and need more time to see which locks are taken.
+/// The gap is half a lock-delay, up to this limit. Sites with many groups have a long lock-delay,
+/// and their hosts also need more time to see which locks are already taken.
 const MAX_RANK_DELAY: Duration = Duration::from_secs(10);
 
 /// The maximum number of better candidates that add to a candidate's wait.

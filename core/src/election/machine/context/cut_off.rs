@@ -20,9 +20,11 @@ use crate::election::status::Feature;
 use crate::election::time::Timestamp;
 
 impl MachineContext {
-    /// Checks whether this host has lost its lock because it is cut off from the VIP's network, by
-    /// probing its neighbours. A host that is cut off should not win the lock back. The probe is
-    /// skipped if a standby has recently replied to a heartbeat.
+    /// Probes this host's neighbours after it has lost the lock, to find out whether it is cut off
+    /// from the VIP's network.
+    ///
+    /// A standby may have ended this host's session for that very reason, and this host should then
+    /// not win the lock back. No probe is needed if a standby has recently replied to a heartbeat.
     pub(crate) fn probe_after_lock_loss(&mut self, now: Timestamp) {
         let is_heard = self.standby_replied_at() >= Some(now.before(self.params.voter_timeout()));
         if self.may_step_down() && !is_heard && self.standby_host().is_some() {
@@ -39,9 +41,9 @@ impl MachineContext {
     ) {
         let if_alone = match leads {
             true => self.standby_host().is_some(),
-            // This standby's only known neighbour may be the leader's host, whose silence does not
-            // show which of the two is cut off. In that case, keep the previous verdict on this
-            // standby, or clear it if heartbeats are arriving again.
+            // Suppose that this standby knows no neighbour but the leader's host, and gets no reply
+            // from it. Either of the two hosts may be cut off. So the standby counts as cut off
+            // only if it already did, and still gets no heartbeats.
             false => self.connectivity.is_unanswered() && !self.listener.receives_heartbeats(),
         };
         self.connectivity
@@ -59,9 +61,10 @@ impl MachineContext {
                 .is_some_and(HeartbeatMonitor::is_undoubted)
     }
 
-    /// Makes the leader probe its neighbours when no standby seems to reach it, to find out whether
-    /// it is cut off from the network. `since` is when this host began to lead. This runs with each
-    /// heartbeat, so it needs no timer.
+    /// Makes the leader probe its neighbours if it may be cut off from the network, for example
+    /// because no standby seems to reach it. `since` is when this host began to lead.
+    ///
+    /// This runs with each heartbeat, so it needs no timer.
     pub(crate) fn check_leader_connectivity(&mut self, now: Timestamp, since: Timestamp) {
         let misses_standbys = self.misses_standbys(now, since);
         if self

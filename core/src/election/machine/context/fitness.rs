@@ -72,8 +72,8 @@ impl MachineContext {
     fn no_usable_vip_blocker(&self) -> Option<&Blocker> {
         let report = self.vip.report()?;
         let removed = self.group.tombstones().blocker();
-        // An interface problem, such as a lost carrier, suspends the probing of new VIPs. If there
-        // is one, report it, because it is the reason why the probing does not finish.
+        // New VIPs cannot be probed while the interface has a problem, such as a lost carrier. In
+        // that case, report the interface problem, which is the real cause.
         let new = self.new_addresses.blocker();
         let new = new.map(|new| report.blocker.as_ref().unwrap_or(new));
         removed.or(new).filter(|_| !report.held)

@@ -17,9 +17,10 @@ use crate::election::voters::{ListNumber, Voters};
 impl MachineContext {
     /// Returns the minimum wait before taking a lock that its leader has lost without releasing it.
     ///
-    /// The default is the longest known lock-delay. The leader also publishes its own lock-delay in
-    /// its voter list, whose ID is `list`. This host relies on that value only if it is on the
-    /// list, and saw the leader hold the lock with that list.
+    /// The default is the longest known lock-delay. The wait can be shorter if the leader has
+    /// published its own lock-delay, in the voter list with the ID `list`. This host trusts that
+    /// value only if the list names this host, and it has seen the list in use while the leader
+    /// held the lock.
     pub(crate) fn wait_for(&self, list: Option<ListNumber>) -> Duration {
         match self
             .voters_of(list)
@@ -98,10 +99,11 @@ impl MachineContext {
         self.has_candidates() && self.params.lease_params.is_managed()
     }
 
-    /// Returns how a transaction that acquires the lock treats the previous leader's voter list.
+    /// Returns what a transaction that acquires the lock does with the previous leader's voter
+    /// list, which is a separate key in the store.
     ///
-    /// Normally it deletes the list. But if the lock neither refers to a list (`guarded`) nor was
-    /// `released`, no list should exist, and the transaction fails if one does.
+    /// The list is deleted if the lock refers to it (`guarded`), or if the leader has `released`
+    /// the lock. In any other case no list should exist, so the transaction fails if it finds one.
     pub(crate) fn voters_when_taken(&self, guarded: bool, released: bool) -> VotersChange {
         match self.minds_voters() {
             false => VotersChange::Ignored,
@@ -111,8 +113,9 @@ impl MachineContext {
         }
     }
 
-    /// Returns whether the store has a voter list to which the lock should refer. If the lock
-    /// refers to none, an operator or another program has overwritten it, and it must be repaired.
+    /// Returns whether the store has a voter list. Call this for a lock that refers to no list:
+    /// `true` then means that an operator or another program has overwritten the lock, and that the
+    /// reference must be restored.
     pub(crate) fn has_lost_guard(&self) -> bool {
         matches!(self.voters_when_marked(), VotersChange::Kept { .. })
     }

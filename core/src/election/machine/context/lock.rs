@@ -1,4 +1,5 @@
-//! Pure: passes each observed state of the lock and the group to the components that track it.
+//! Pure: handles the results of reading the lock and the hosts' entries from the store, by passing
+//! them to each component that needs them.
 
 use super::MachineContext;
 use crate::election::candidate::GroupRead;
@@ -59,8 +60,12 @@ impl MachineContext {
             .record_drain(self.group.is_drained(&self.params.value));
     }
 
-    /// Updates the state that is derived from the last read of the group. Must also be called when
-    /// this host's UDP address changes, because the voter list identifies hosts by address.
+    /// Recomputes what depends on the hosts' entries in the store: whether this host is on the
+    /// leader's voter list, which IP addresses belong to the group, and what is known about the
+    /// leader.
+    ///
+    /// Also call this when this host's UDP address changes, because the voter list identifies hosts
+    /// by address.
     pub(crate) fn review_group(&mut self) {
         let list = self.last_list_with_us().map(|voters| voters.number);
         self.history.record_group(&self.group, list);

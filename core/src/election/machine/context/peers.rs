@@ -112,20 +112,23 @@ impl MachineContext {
         Some((self.heartbeats.due_at(), DeadlineReason::Heartbeat))
     }
 
-    /// Tells the peers to stop extending this host's lease for this group, which it no longer
-    /// leads.
+    /// Tells the peers that this host no longer leads this group, so that they stop extending its
+    /// lease.
     ///
-    /// The message is needed if several groups share one stream of heartbeats. The heartbeats then
-    /// continue for the other groups, so the peers would not notice the change. The message is
-    /// delayed by `RECOVERY`, which gives a host whose lease has merely expired time to lead again.
+    /// Peers normally notice that because the heartbeats stop. But if several groups share their
+    /// heartbeats, those continue for the other groups, so an explicit message is needed.
+    ///
+    /// The message is sent only after a grace period (`RECOVERY`). A leader whose lease has expired
+    /// may still hold the lock, and can resume leading within that time.
     pub(crate) fn decline_vouching(&mut self, now: Timestamp) {
         if self.params.pacing.shares_heartbeats && now >= self.heartbeats.due_at() + RECOVERY {
             self.announce_step_down(now);
         }
     }
 
-    /// Tells the peers that this host wants to step down. A peer that knows of another host able to
-    /// lead then stops extending this host's lease.
+    /// Tells the peers that this leader wants to step down. If another host can lead, the peers
+    /// then stop extending this leader's lease. That lets the VIP move even if this leader cannot
+    /// reach the store to hand over.
     fn announce_step_down(&mut self, now: Timestamp) {
         if let Some(own) = self.heartbeats.poll_step_down(now, &self.params) {
             let group = self.params.group;
@@ -172,8 +175,9 @@ impl MachineContext {
                 if first {
                     let monitor = self.listener.monitor();
                     let leader = monitor.and_then(HeartbeatMonitor::leader_host);
-                    // Keep the probe short: its result is needed when this standby decides whether
-                    // the leader is dead.
+                    // Wait only briefly for replies to the probe. They must be in before the
+                    // heartbeat timeout expires, when this standby decides whether the leader is
+                    // dead.
                     let within = interval * 3 / 2;
                     self.outbox.push(Action::ProbeNeighbours { leader, within });
                 }
@@ -220,8 +224,8 @@ impl MachineContext {
                 if self.listener.last_followed() == Some(&received.leader) {
                     self.old_holder.hear_leader();
                 }
-                // Receiving a heartbeat does not prove that this host can send. So it counts as
-                // connected only if the leader's VIP answers its probes too.
+                // A heartbeat shows that this host can receive, but not that it can send. So
+                // consider this host connected only if the leader's VIP also answers its probes.
                 if self.listener.record_heartbeat(came, received)
                     && self.reachability.address_answers(self.listener.leader()) == Some(true)
                 {
@@ -262,9 +266,9 @@ impl MachineContext {
     pub(crate) fn moved(&mut self, now: Timestamp, contact: Option<Contact>) {
         self.identity.set_contact(contact);
         if contact.is_some() && self.params.options.machine.is_some() {
-            // Until now, a clone of this machine may have used our new UDP address, and may have
-            // promised the leader not to take the lock. To the leader, that promise looks like
-            // ours. So honour it, as if this host had just made it.
+            // A clone of this machine may have used the new UDP address until now, and may have
+            // promised the leader not to take the lock. The leader cannot tell the clone from this
+            // host, so this host must keep that promise too.
             self.vouching.promise(now);
             self.review_group();
         }
@@ -274,10 +278,11 @@ impl MachineContext {
     /// Returns whether `received` is a valid notification that the leader has handed the lock to
     /// our session `own`.
     ///
-    /// Normally, the sender must be the leader that this host is monitoring. That rejects replays
-    /// once the next leader is known, because a session never leads again after a handover. In a
-    /// process with many groups, the known leader may be seconds out of date, so any candidate is
-    /// accepted as the sender.
+    /// Normally, the sender must be the leader that this host is monitoring. This stops replays:
+    /// once the next leader is known, the old leader's session is never monitored again.
+    ///
+    /// In a process with many groups, any candidate is accepted as the sender, because this host
+    /// may learn of a new leader seconds late.
     pub(crate) fn accept_handover_notification(
         &mut self,
         own: Option<&SessionId>,

@@ -21,12 +21,12 @@ impl MachineContext {
         }
     }
 
-    /// Returns the time at which this leader should hand over to `candidate`, because that host is
-    /// healthier or has a higher priority. Returns `None` if it should not hand over.
+    /// Returns when this leader should hand over to `candidate` because that host is healthier or
+    /// has a higher priority. Returns `None` if it should not.
     ///
-    /// If the VIP was unreachable on the previous leader, `candidate` might be that host. A higher
-    /// priority then causes no handover. Nor does better health, if `hands_over_if_unreachable` is
-    /// set.
+    /// There is an exception if the VIP was unreachable on the previous leader, because a handover
+    /// could move it back there. This leader then ignores higher priorities. If
+    /// `hands_over_if_unreachable` is set, it ignores better health too.
     pub(crate) fn preferred_from(&self, candidate: &Candidate) -> Option<Timestamp> {
         let options = &self.params.options;
         let since = self.group.since_of(&candidate.session)?;

@@ -14,8 +14,8 @@ use crate::election::target::{Blocker, VipTarget};
 use crate::election::time::Timestamp;
 
 impl MachineContext {
-    /// Returns whether this host would be the key's first leader, and so must probe for the VIP
-    /// before it takes the lock.
+    /// Returns whether this host would be the first leader that its group has ever had. Such a host
+    /// must make sure that no other machine uses the VIP before it takes the lock.
     pub(crate) fn would_lead_first(&self) -> bool {
         self.params.options.probes
             && self.params.lease_params.is_managed()
@@ -39,12 +39,12 @@ impl MachineContext {
             && self.keeps(Rule::NamedHostPrepares)
     }
 
-    /// Returns whether this host should prepare to acquire the lock, by creating a missing key and
-    /// probing that the VIP is unused.
+    /// Returns whether this host should prepare to acquire the lock, by creating the key if it is
+    /// missing and by probing the VIP.
     ///
-    /// Normally only a host that can lead does so. The exception is a migration, for example from
-    /// keepalived: an operator has named this host as the first leader, but the old program still
-    /// has the VIP here.
+    /// Normally only a host that can lead prepares. The exception is a migration from a program
+    /// such as keepalived. The host that the operator has picked as the first leader cannot lead
+    /// while that program has the VIP on it, but it prepares in advance.
     pub(crate) fn prepares_to_lead(&self) -> bool {
         self.may_lead() || self.would_lead_first() && self.inherits()
     }
@@ -56,8 +56,9 @@ impl MachineContext {
         }
     }
 
-    /// Updates whether this host may skip the wait before a group's first election, in which it
-    /// probes that the VIP is unused. An operator allows that by naming the host in a switchover.
+    /// Updates whether this host may lead a new group at once, instead of first probing for a while
+    /// that the VIP is unused. An operator allows that by naming the host in a switchover.
+    ///
     /// Call this at the start of each step of the state machine.
     pub(crate) fn update_skipped_wait(&mut self, now: Timestamp) {
         let times = self.failover_times();
@@ -73,10 +74,11 @@ impl MachineContext {
             .update(now, times, has_foreign_vip, self.is_named(), is_first);
     }
 
-    /// Records that another machine has the VIP, so that this host steps down.
+    /// Records that another machine has the VIP, which makes this host step down.
     ///
-    /// This has an effect only in a new group, and only if an operator has let this host lead
-    /// early, without the usual period of probing that the VIP is unused.
+    /// This is a safeguard for a new group. Its first leader normally makes sure beforehand that
+    /// the VIP is unused, but an operator can let it skip that check. For any other leader, this
+    /// function does nothing.
     pub(crate) fn record_conflicting_host(&mut self, now: Timestamp, conflicting_host: Occupant) {
         self.update_skipped_wait(now);
         if !self.first_leader.skips_wait() || !self.keeps(Rule::PreparedLeaderStepsDown) {
@@ -86,20 +88,19 @@ impl MachineContext {
         if self.history.has_trace_of_leader() || target != Some(VipTarget::Absent) {
             self.first_leader.record_conflicting_host(conflicting_host);
         }
-        // When it steps down, this host resets the lock to "never had a leader", which forces the
-        // next leader to probe at length that the VIP is unused. That write may fail. So also make
-        // sure that this host does not acquire the lock again while any machine, even one outside
-        // the group, answers for the VIP.
+        // Do not acquire the lock again while any machine answers for the VIP, even one outside the
+        // group. This is a fallback. Stepping down normally marks the group as new again, so that
+        // its next leader checks the VIP thoroughly, but that write to the store may fail.
         self.old_holder.include_unknown_hosts();
         self.first_leader.record_occupant(now, conflicting_host);
         self.drop_missed_switchover(now);
     }
 
-    /// Returns the time from which the VIP counts as unused. A group's first leader may not take
-    /// the lock before then.
+    /// Returns when probes showed that the VIP is unused, or `None` if they have not shown that
+    /// yet. A new group's first leader must not take the lock before then.
     ///
-    /// Returns `None` while the probes have not yet established that. Returns `Timestamp::ZERO` if
-    /// no such check is needed, as in a group that has had a leader.
+    /// If this check does not apply, as in a group that has had a leader, returns
+    /// `Timestamp::ZERO`, which causes no wait.
     pub(crate) fn unused_at(&self) -> Option<Timestamp> {
         match self.would_lead_first() {
             true => self.first_leader.unused_at(),
@@ -131,8 +132,10 @@ impl MachineContext {
         }
     }
 
-    /// Deletes a switchover request that names this host, because the VIP has gone to another machine.
-    /// If the deletion fails, the next probe repeats it.
+    /// Deletes an operator's request to move the VIP to this host. Call this when another machine
+    /// turns out to have the VIP, so that the planned move has failed.
+    ///
+    /// If the deletion fails, it is repeated after the next probe.
     fn drop_missed_switchover(&mut self, now: Timestamp) {
         if !self.first_leader.is_ahead()
             && self.is_named()
@@ -150,8 +153,8 @@ impl MachineContext {
     /// Returns whether this host must probe the VIP just before it leads, to check that the
     /// previous leader no longer answers.
     ///
-    /// A group's first leader normally needs no such probe, because it has just probed the VIP for
-    /// much longer. It does need one if an operator has let it skip that long wait.
+    /// The first leader of a new group normally skips this probe, because it has just run a longer
+    /// series of probes. If an operator has waived that series, this probe is needed after all.
     pub(crate) fn probes_for_old_holder(&self) -> bool {
         self.params.options.probes_before_adding
             && self.params.lease_params.keeps(Rule::VipIsProbed)
@@ -185,11 +188,11 @@ impl MachineContext {
         self.old_holder.clearance(at, needed)
     }
 
-    /// Makes a leader probe whether another machine has the VIP too. That finds a machine that does
-    /// not announce the VIP by itself.
+    /// Makes a leader probe whether another machine has the VIP too. Listening is not enough,
+    /// because that machine may never announce the VIP.
     ///
-    /// This is done only in a new group, if an operator has let this host lead without the usual
-    /// period of probing beforehand. No timer is needed, because this runs whenever the store
+    /// Only the first leader of a new group does this, and only if an operator has let it skip the
+    /// usual probes before its election. No timer is needed, because this runs whenever the store
     /// confirms the lock.
     pub(crate) fn probe_for_conflicting_host(&mut self, now: Timestamp) {
         let is_wanted = self.first_leader.skips_wait() && self.probes_for_old_holder();
@@ -225,10 +228,12 @@ impl MachineContext {
             .filter(|_| self.can_trust_silence())
     }
 
-    /// Returns whether an unanswered probe is evidence that a VIP is free.
+    /// Returns whether an unanswered probe is evidence that a VIP is free. It proves nothing in two
+    /// cases:
     ///
-    /// It is not while the VIP task reports a blocker, since a host without carrier hears no
-    /// replies. Nor is it during a store outage, when a group that owns the VIP cannot fail over.
+    /// - This host's interface has a problem, such as a lost carrier, so replies may not arrive.
+    /// - The store is down. Another group may own the VIP, but be unable to elect a leader that
+    ///   would reply.
     fn can_trust_silence(&self) -> bool {
         self.vip
             .report()

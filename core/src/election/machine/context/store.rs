@@ -47,9 +47,11 @@ impl MachineContext {
             .refresh(now, leads, ttl, lease_params, &mut self.outbox);
     }
 
-    /// Destroys the lock holder's session `by` if it is an earlier session of this host that a
-    /// restore of the store has brought back. No process uses that session any more, and all hosts
-    /// would have to wait for its TTL.
+    /// Destroys the session that holds the lock (the argument `by`), if it is an old session of
+    /// this host.
+    ///
+    /// Restoring the store from a snapshot can bring such a session back. No process uses it any
+    /// more, so it would block the lock for all hosts until its TTL expires.
     pub(crate) fn end_restored_session(
         &mut self,
         now: Timestamp,
@@ -62,8 +64,9 @@ impl MachineContext {
         }
     }
 
-    /// Destroys an earlier session of this host that a restore of the store has brought back, if
-    /// that session holds this host's candidate entry again.
+    /// Destroys an old session of this host that still owns the key with which this host registers
+    /// as a candidate. Restoring the store from a snapshot can bring such a session back, and it
+    /// keeps the current session from registering.
     pub(crate) fn end_restored_candidate(&mut self, now: Timestamp, own: &SessionId) {
         let mut others = self.group.other_voters(own);
         if let Some(entry) = others.find(|entry| self.was_ours(&entry.session)) {
@@ -72,8 +75,10 @@ impl MachineContext {
         }
     }
 
-    /// Returns whether `session` belonged to this host. After a restore of the store, that includes
-    /// the session of an earlier process whose candidate entry identifies this host.
+    /// Returns whether `session` belonged to this host.
+    ///
+    /// A restore from a snapshot can bring back sessions that this process has never seen. Such a
+    /// session counts as ours if it is registered with this host's name, machine ID and IP address.
     fn was_ours(&self, session: &SessionId) -> bool {
         let names_us = || {
             let machine = self.params.options.machine;

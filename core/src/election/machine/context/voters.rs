@@ -22,9 +22,9 @@ pub(crate) struct SessionlessLeader {
     /// The session that has ended.
     pub(crate) session: SessionId,
     pub(crate) tenure: Tenure,
-    /// Whether the voters still answer this leader's heartbeats. The leader tries to get the lock
-    /// back only while they do. If they have stopped, they may have ended its session on purpose,
-    /// because they could not reach the VIP.
+    /// Whether all voters still answer this leader's heartbeats. If they do not, the leader does
+    /// not try to acquire the lock again: they may have ended its session on purpose, because they
+    /// could not reach the VIP.
     pub(crate) is_vouched: bool,
 }
 
@@ -46,18 +46,19 @@ impl MachineContext {
         }
         let value = &self.params.value;
         let others = self.group.others(own);
-        // A leader may rely on its peers' promises only if no other candidate has vouching turned
-        // off (`machine` is `None`). A candidate that merely receives no heartbeats is fine. It
-        // still respects the voter list, and if the leader fails, a voter releases the lock so that
-        // this candidate can acquire it.
+        // Peers may extend the leader's lease only if every other candidate has that feature
+        // enabled. A candidate without a `machine` ID has it disabled.
+        //
+        // A candidate that has the feature but receives no heartbeats is no obstacle, because it
+        // still waits for the extended lease. If the leader fails, one of the peers marks the lock
+        // as released once the lease has ended, so that this candidate can take over.
         let mut mute = others.filter(|other| other.machine.is_none());
         let other = mute.find(|other| other.value != *value)?;
         Some(NoVotersReason::CannotVouch(other.value.clone()))
     }
 
-    /// Returns the instant from which the voters' replies let the leader count its lease. This is
-    /// the send time of the newest heartbeat that every voter has answered. Each answer is a
-    /// promise not to take the lock.
+    /// Returns the send time of the newest heartbeat that all voters have answered. Each answer is
+    /// a promise not to take the lock, so the leader may start a new lease from this time.
     pub(crate) fn vouched_at(&self) -> Option<Timestamp> {
         self.voter_support
             .vouched_at(&self.params.lease_params, self.identity.address())
@@ -79,8 +80,10 @@ impl MachineContext {
         )
     }
 
-    /// Extends the leader's lease, based on its peers' newest promises not to take the lock. Pass
-    /// `None` as `leading` for a leader whose session has ended.
+    /// Extends this host's lease as leader, using its peers' newest promises not to take the lock.
+    ///
+    /// `leading` is the state of a leader that has a session. If it is `None`, the lease in
+    /// `self.sessionless` is extended instead, if there is one.
     pub(crate) fn extend_by_voters(&mut self, now: Timestamp, leading: Option<&mut Tenure>) {
         let Some(vouched_at) = self.vouched_at() else {
             return;
@@ -95,8 +98,8 @@ impl MachineContext {
         }
     }
 
-    /// Makes this host a sessionless leader, which keeps its tenure until it has acquired the lock
-    /// again with a new session.
+    /// Lets this host keep leading although its session in the store has ended. Its peers extend
+    /// its lease while it acquires the lock again with a new session.
     pub(crate) fn begin_sessionless_tenure(
         &mut self,
         now: Timestamp,
@@ -112,7 +115,8 @@ impl MachineContext {
         });
     }
 
-    /// Stops leading, if this host has been leading on after its store session ended.
+    /// Makes this host stop leading if it is a leader whose session in the store has ended. Does
+    /// nothing otherwise.
     pub(crate) fn end_sessionless_tenure(&mut self, now: Timestamp, reason: StepDownReason) {
         if self.sessionless.take().is_some() {
             self.departure.record_reason(reason);

@@ -1,11 +1,12 @@
 //! Pure: tracks whether this host is cut off from the VIP's network, and decides when it probes its
 //! neighbours.
 //!
-//! A host whose probes get no reply withdraws its candidacy: it replaces its candidate entry in the
-//! store with a member entry. A leader does so too, but keeps leading, because it cannot tell
-//! whether any other host is better connected.
+//! If no neighbour replies, the host stops advertising itself in the store as a candidate for
+//! leadership, and registers only as a running host. A leader does the same, but keeps leading,
+//! because it cannot tell whether any other host is better connected.
 //!
-//! Invariant: no lease and no wait for a lease depends on this component.
+//! Invariant: this component never affects how long a leader may keep the VIP, or how long a
+//! standby must wait for it.
 
 use core::net::IpAddr;
 use core::time::Duration;
@@ -82,8 +83,8 @@ impl Connectivity {
 
     /// Updates whether this host is cut off, from the result of probing its neighbours.
     ///
-    /// The result `Neighbours::Alone` is ambiguous: only one neighbour is known, the peer that the
-    /// probe was aimed at, and it did not reply. The caller decides that case with
+    /// `Neighbours::Alone` means that this host knows only one other machine, which did not reply.
+    /// Either of the two may be cut off, so the caller decides that case with
     /// `is_cut_off_if_alone`.
     pub(crate) fn record_neighbours(
         &mut self,
@@ -96,8 +97,8 @@ impl Connectivity {
             Neighbours::NoReplies => true,
             Neighbours::Alone => is_cut_off_if_alone,
         };
-        // The groups of a process share a probe, so the reply may be slightly older than this
-        // group's request.
+        // One probe serves all groups of the process, so it may have been sent shortly before this
+        // group asked for it. Accept a reply that is up to one interval older than our request.
         self.reaches_others =
             matches!(neighbours, Neighbours::Others(at) if at + CUT_OFF_INTERVAL >= self.probed_at);
         if self.cut_off {
@@ -105,17 +106,19 @@ impl Connectivity {
         }
     }
 
-    /// Returns whether a leader must probe its neighbours now. A leader that may not step down
-    /// never considers itself cut off.
+    /// Returns whether a leader must probe its neighbours now, to find out whether it is cut off.
+    ///
+    /// If `may_step_down` is `false`, the leader could not act on the result. It then never probes,
+    /// and never counts as cut off.
     pub(crate) fn poll_as_leader(
         &mut self,
         now: Timestamp,
         may_step_down: bool,
         misses_standbys: bool,
     ) -> bool {
-        // Only a standby updates `is_isolated`, so the flag would stay set for as long as this host
-        // leads. Move it into `cut_off`, which a leader does update when it next probes its
-        // neighbours.
+        // Both flags mean that this host seems cut off, but only a standby ever clears
+        // `is_isolated`. So a leader moves that flag into `cut_off`, which its next successful
+        // probe clears.
         self.cut_off = (core::mem::take(&mut self.is_isolated) || self.cut_off) && may_step_down;
         if !may_step_down {
             return false;
@@ -147,8 +150,8 @@ impl Connectivity {
         }
     }
 
-    /// Returns when the last probe was requested, if a third machine has replied to it and the
-    /// leader's host has not.
+    /// If the last probe reached some other machine but not the leader's host, returns when that
+    /// probe was requested.
     pub(crate) fn reached_others_at(&self) -> Option<Timestamp> {
         self.reaches_others.then_some(self.probed_at)
     }

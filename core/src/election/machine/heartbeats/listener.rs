@@ -49,8 +49,9 @@ const HOLD_OFF: Duration = Duration::from_secs(10);
 
 /// The pause between two attempts to end the leader's session, and the timeout of one attempt.
 ///
-/// Both are short because Consul may have lost its raft leader together with our leader. It then
-/// lets requests hang for much longer than it needs to elect a new raft leader.
+/// These times are short so that a hanging request is retried soon. The failed host may also have
+/// run Consul's Raft leader. Consul then elects a new one quickly, but leaves earlier requests
+/// hanging for much longer.
 const DEPOSE_PAUSE: Duration = Duration::from_millis(250);
 const DEPOSE_TIMEOUT: Duration = Duration::from_millis(500);
 
@@ -62,15 +63,15 @@ pub(crate) struct LeaderListener {
     /// Whether the last heartbeat did not ask for a promise not to take the lock. A leader that
     /// normally asks for one stops asking when its lease has expired.
     had_no_vouch_request: bool,
-    /// The arrival time of the last heartbeat that was answered without this group's state machine.
-    /// The UDP socket that the process's groups share can answer heartbeats by itself.
+    /// When the process's shared UDP socket last answered a heartbeat for this group. The socket
+    /// can send such replies by itself, without running the state machine.
     answered_by_socket_at: Option<Timestamp>,
     /// Whether the last leader's heartbeats stopped while other machines were reachable, and have
     /// not resumed. Stays `false` if this host was cut off itself, because the missing heartbeats
     /// then say nothing about the leader.
     misses_heartbeats: bool,
-    /// The last heartbeat from a leader that this host has not yet seen in the lock. It is kept
-    /// because that leader may die before it sends another one.
+    /// The last heartbeat that arrived before the store showed its sender as the leader. It is
+    /// saved for when the store does, because the sender may die before its next heartbeat.
     early: Option<((Timestamp, SocketAddr), Datagram)>,
     /// When the missing heartbeats must be evaluated next. A much later call means that this
     /// process was paused, and could not have received heartbeats.
@@ -82,7 +83,8 @@ pub(crate) struct LeaderListener {
     needs_read: bool,
     /// Whether a consistent read has failed since the last one that showed a leader.
     lost_store: bool,
-    /// The sequence number of each candidate's newest query about the leader, to detect replays.
+    /// Other candidates ask this host whether it still hears the leader. This is the sequence
+    /// number of the newest such query from each, to detect replays.
     queries: BTreeMap<SessionId, u64>,
     deposing: Option<(Pending, Holder, Duration)>,
 }
@@ -137,8 +139,8 @@ impl LeaderListener {
         }
     }
 
-    /// Returns the leader's trigger value if the leader has published a UDP address, but no
-    /// heartbeat has arrived from it for `time`.
+    /// Returns the leader's name if no heartbeat has arrived from it for `time`. Returns `None` if
+    /// the leader has published no UDP address.
     pub(crate) fn unheard_leader(
         &self,
         now: Timestamp,
@@ -149,9 +151,9 @@ impl LeaderListener {
         group
             .by_session(&heartbeat_monitor.leader().session)?
             .contact?;
-        // The last heartbeat recorded here may be old although heartbeats are arriving, because the
-        // process's shared UDP socket can answer them without passing them on. So report the leader
-        // as unheard only if `is_missed` agrees.
+        // An old last heartbeat is not enough evidence, because the process's shared UDP socket can
+        // answer heartbeats without passing them on. So also check that the monitor has actually
+        // noticed heartbeats missing.
         (heartbeat_monitor.is_missed() && heartbeat_monitor.silence(now) >= time)
             .then(|| heartbeat_monitor.leader().value.clone())
     }
@@ -159,9 +161,9 @@ impl LeaderListener {
     /// Returns whether the leader is using a shorter lease than usual, or `None` if no heartbeat
     /// has arrived.
     ///
-    /// Each heartbeat states after what time without heartbeats the leader may be considered dead.
-    /// The leader derives that timeout from its lease, so a value below this host's default
-    /// indicates a short lease.
+    /// Heartbeats do not state the lease, but they do state the heartbeat timeout, which the leader
+    /// derives from its lease. A timeout below this host's default therefore indicates a short
+    /// lease.
     pub(crate) fn leader_has_short_lease(&self, params: &Params) -> Option<bool> {
         let announced = self.heartbeat_monitor.as_ref()?.heartbeat_timeout()?;
         Some(
@@ -198,9 +200,10 @@ impl LeaderListener {
         self.deposing = Some((pending, leader, silence));
     }
 
-    /// Records that the process was running and receiving datagrams until `now`. Without this, a
-    /// long gap between two calls of the state machine would be mistaken for a frozen process,
-    /// which restarts the heartbeat timeout.
+    /// Records that the process was running and receiving datagrams until `now`.
+    ///
+    /// If the state machine is not called for a long time, it normally assumes that the process was
+    /// frozen, and restarts the heartbeat timeout. This call prevents that restart.
     pub(crate) fn was_running(&mut self, now: Timestamp) {
         self.due = self.due.map(|due| due.max(now));
     }
@@ -303,11 +306,12 @@ impl LeaderListener {
         self.deposing.is_some()
     }
 
-    /// Handles the response to the request that ends the leader's session. Returns `None` if `op`
-    /// is another request.
+    /// Handles the store's response to this host's request to end the leader's session. Returns:
     ///
-    /// If the session is gone, the inner value has the deposed leader and the time for which its
-    /// heartbeats were missing.
+    /// - `None` if `op` is a different request.
+    /// - `Some(None)` if the request has failed.
+    /// - `Some(Some((leader, time)))` if the session is gone. `time` is how long the leader's
+    ///   heartbeats had been missing.
     pub(crate) fn completed(
         &mut self,
         now: Timestamp,
@@ -323,7 +327,7 @@ impl LeaderListener {
         Some(is_gone.then_some((leader, silence)))
     }
 
-    /// Schedules the next evaluation of missing heartbeats.
+    /// Sets the timer for the next check of whether the leader's heartbeats have stopped.
     pub(crate) fn schedule(&mut self, now: Timestamp, interval: Duration, may_depose: bool) {
         let verdict = self
             .monitor()
@@ -358,9 +362,9 @@ impl LeaderListener {
         else {
             return false;
         };
-        // An ID of zero normally means that the leader did not ask for a promise not to take the
-        // lock. But the shared UDP socket also sets the ID to zero in a heartbeat that it has
-        // already answered. Rule that out by comparing the arrival times.
+        // A leader sends a request ID of zero if it does not ask this host to extend its lease. But
+        // the process's shared UDP socket also zeroes the ID after it has answered a heartbeat
+        // itself. So trust a zero only in a heartbeat that is newer than the socket's last answer.
         self.had_no_vouch_request = query_id == 0 && Some(came.0) > self.answered_by_socket_at;
         self.misses_heartbeats = false;
         if announced.from != announced.leader {

@@ -31,8 +31,9 @@ const ANSWERS: u32 = 2;
 /// the candidates are asked again.
 const ANSWERS_LAST: Duration = Duration::from_secs(1);
 
-/// Returns when to ask the other candidates about a leader whose last heartbeat arrived at
-/// `last_heartbeat_at`. `heartbeat_timeout` is the heartbeat timeout that the heartbeat stated.
+/// Returns when a standby that gets no more heartbeats should ask the other candidates whether they
+/// still hear the leader. That is shortly before `heartbeat_timeout` has passed since the last
+/// heartbeat. The leader states this timeout in each heartbeat.
 pub fn doubted_at(
     last_heartbeat_at: Timestamp,
     heartbeat_timeout: Duration,
@@ -101,9 +102,10 @@ pub(crate) enum Verdict {
     /// The heartbeat timeout has expired, and no other candidate has reported hearing the leader.
     /// The candidates were first asked at `queried_at`.
     ///
-    /// `alone` is `true` if this is too little evidence that the leader is dead. Either this host
-    /// may itself be cut off, or the leader shows other signs of life and only its datagrams are
-    /// being lost.
+    /// If `alone` is `true`, the leader must not be considered dead yet, for one of two reasons:
+    ///
+    /// - No other machine has replied, so this host may be the one that is cut off.
+    /// - The leader shows other signs of life, so only its datagrams are being lost.
     TimedOut { queried_at: Timestamp, alone: bool },
 }
 
@@ -173,8 +175,9 @@ impl HeartbeatMonitor {
 
     /// Returns whether the leader's heartbeats are missing. That is so in two cases:
     ///
-    /// - No heartbeat has arrived since the heartbeat timeout was last restarted.
-    /// - A heartbeat is so overdue that this host is asking the other candidates about the leader.
+    /// - No heartbeat has arrived since this monitor was created or restarted.
+    /// - A heartbeat is so overdue that this host is asking the other candidates whether they still
+    ///   hear the leader.
     pub(crate) fn is_missed(&self) -> bool {
         self.suspicion.is_some() || self.heartbeat.is_none_or(|last| last.at < self.since)
     }
@@ -204,8 +207,9 @@ impl HeartbeatMonitor {
         self.suspicion = None;
     }
 
-    /// Discards the other candidates' replies, so that they are asked again before the leader is
-    /// considered dead. That also gives the leader's next heartbeat time to arrive.
+    /// Forgets what the other candidates have said about whether they hear the leader. They must
+    /// then be asked again before the leader is considered dead, which also gives its next
+    /// heartbeat time to arrive.
     pub(crate) fn forget_answers(&mut self) {
         self.suspicion = None;
     }
@@ -270,8 +274,9 @@ impl HeartbeatMonitor {
         if !(doubt.first..=doubt.last).contains(&query_id) {
             return;
         }
-        // Only a heartbeat that is clearly later than our last one shows that the leader is alive.
-        // Otherwise the other candidate has merely received the same last heartbeat.
+        // The leader is alive if the replying host has received a newer heartbeat than we have. The
+        // same heartbeat reaches two hosts at slightly different times, so allow a margin of half
+        // an interval.
         let last = heartbeat.at.max(self.since) + interval / 2;
         if now.since(last) > ago {
             self.restart(now);

@@ -11,12 +11,12 @@ use crate::election::pacing::Pacing;
 use crate::election::session::SessionId;
 use crate::election::time::Timestamp;
 
-/// The longest time between two heartbeats from one group's state machine, in a process with many
-/// groups. Peers still get heartbeats at the normal rate, because the process's shared UDP socket
-/// keeps resending the latest one.
+/// In a process with many groups, the longest time before a group's state machine produces a new
+/// heartbeat. In between, the process's shared UDP socket resends the previous one, so peers still
+/// get heartbeats at the normal rate.
 ///
-/// With a long lock-delay, the state machine produces a heartbeat whenever the store confirms its
-/// lock. This limit then matters only if a confirmation is late.
+/// A new heartbeat is also produced whenever the store confirms the lock. So with a long
+/// lock-delay, this limit is reached only if the store is late.
 pub const LONGEST_SPARSE_BEAT: Duration = Duration::from_millis(3400);
 
 /// How many heartbeats a leader sends per lock-delay while the store is late and only its peers'
@@ -59,11 +59,12 @@ impl HeartbeatSender {
         self.beat_at = self.beat_at.min(now);
     }
 
-    /// Records whether the leader's lease depends on its peers' replies to heartbeats, because the
-    /// store's confirmation of the lock is overdue.
+    /// Records whether the store is late in confirming the lock, so that only the peers' replies to
+    /// heartbeats extend the leader's lease.
     ///
-    /// This matters only in a process with many groups. There, a group normally produces heartbeats
-    /// at a reduced rate, and must speed up while it needs the replies.
+    /// In a process with many groups, a group normally saves work by producing new heartbeats less
+    /// often. It must speed up while its lease depends on the replies. In other processes, this
+    /// call has no effect.
     pub(crate) fn rely_on_voters(&mut self, now: Timestamp, needs_them: bool, pacing: &Pacing) {
         let is_sparse = pacing.own_beat_interval.is_some();
         if is_sparse && !core::mem::replace(&mut self.needs_voters, needs_them) && needs_them {
@@ -82,8 +83,8 @@ impl HeartbeatSender {
             .options
             .peer_interval
             .filter(|_| now >= self.beat_at)?;
-        // In a process with many groups, a group sends heartbeats less often, and the process's UDP
-        // socket repeats them in between.
+        // In a process with many groups, save work by producing new heartbeats less often. Peers
+        // see no gap, because the process's UDP socket keeps resending the previous heartbeat.
         let lock_delay = params.lease_params.lock_delay();
         let pause = match (params.pacing.own_beat_interval, self.needs_voters) {
             (None, _) => Duration::ZERO,

@@ -1,11 +1,14 @@
 //! Pure: tracks whether this host is shutting down, whether it may give up its lock yet, and why it
 //! last stepped down.
 //!
-//! A shutdown has two stages: the host *withdraws* as a candidate, and then *stops*. A process with
-//! many groups limits concurrent handovers, so a group needs a *permit* to give up its lock.
+//! A shutdown has two stages. First the host *withdraws*: it is no longer a candidate for
+//! leadership. Then it *stops*: it gives up the VIP, the lock and its session.
+//!
+//! In a process with many groups, the groups take turns at giving up their locks. A group's turn is
+//! called a *permit*.
 //!
 //! Invariant: neither stage of a shutdown is ever undone, and stopping implies withdrawing. A
-//! permit expires at the end of the `Machine::step` call that receives it.
+//! permit is valid only during the call of `Machine::step` that receives it.
 
 use crate::election::pacing::Pacing;
 use crate::election::status::StepDownReason;
@@ -38,11 +41,11 @@ impl Departure {
         self.is_stopping
     }
 
-    /// Resets the handover permit at the start of each step of the state machine. `has_permit` says
-    /// whether the process now allows this group to give up its lock.
+    /// Records whether it is this group's turn to give up its lock (`has_permit`). Call this at the
+    /// start of each step of the state machine.
     ///
-    /// Any earlier request for a permit is cleared. If the group still needs one, `take_permit`
-    /// requests it again.
+    /// This also cancels the group's request for a turn. If the group still needs one,
+    /// `take_permit` requests it again.
     pub(crate) const fn reconsider(&mut self, has_permit: bool) {
         (self.wants_permit, self.has_permit) = (false, has_permit);
     }

@@ -33,8 +33,8 @@ pub(crate) struct FlapDamping {
     count: u32,
     /// Why this host last failed to hold the VIP, and when the resulting hold-down ends.
     last: Option<(Blocker, Timestamp)>,
-    /// Whether this host is temporarily barred from being a candidate, because it has repeatedly
-    /// failed to hold the VIP. Recomputed by `update`.
+    /// Whether this host is temporarily barred from being a candidate, after repeatedly failing to
+    /// hold the VIP. Set by `update`.
     is_holding_down: bool,
     /// The index of this host's key below `hosts/`, as it was last read.
     known_at: u64,
@@ -83,12 +83,12 @@ impl FlapDamping {
         self.update(now);
     }
 
-    /// Resets the flap damping if this host's key below `hosts/` was rewritten. The command
-    /// `switchover HOST` rewrites that key, so that an operator can make a flapping host a
-    /// candidate again at once.
+    /// Resets the flap damping if an operator has run `switchover` with this host as the target, so
+    /// that the host becomes a candidate again at once.
     ///
-    /// The switchover request itself cannot serve as the signal: the leader deletes a request for a
-    /// host that is not a candidate, perhaps before that host has seen it.
+    /// The command signals this by rewriting the key `hosts/HOST` in the store. Watching for the
+    /// switchover request would be unreliable: the leader deletes a request whose target is not a
+    /// candidate, perhaps before the target has seen it.
     pub(crate) fn record_known_hosts(&mut self, read: &GroupRead, own_value: &str) {
         let own = read.known.iter().find(|host| host.value == own_value);
         if let Some(own) = own.filter(|own| own.index != self.known_at) {

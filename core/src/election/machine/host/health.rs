@@ -1,7 +1,7 @@
 //! Pure: this host's health, and whether an operator has drained it.
 //!
-//! Invariant: after each new session, a host is considered healthy only once it has read from the
-//! store that it is not drained, or has given up on that read.
+//! Invariant: with each new session, the host must read from the store again whether it is drained.
+//! It does not count as healthy until that read has succeeded, or the host has given up on it.
 
 use crate::election::health::Health;
 use crate::election::lease::LeaseParams;
@@ -79,8 +79,9 @@ impl HostHealth {
         self.checks == Health::Drained || reads_group && self.drain == Drain::On
     }
 
-    /// Forgets that this host is not drained, until the next read from the store shows that again.
-    /// An operator may have drained the host while it had no session.
+    /// Marks the drain state as unknown until the next read from the store, because an operator may
+    /// have drained this host while it had no session. A host that is already drained stays
+    /// drained.
     pub(crate) fn recheck_drain(&mut self) {
         if self.drain == Drain::Off {
             self.drain = Drain::Unknown;

@@ -11,8 +11,8 @@ use crate::election::machine::store_state::group::Group;
 use crate::election::machine::store_state::history::History;
 use crate::election::time::Timestamp;
 
-/// For how long a twin (another machine with our trigger value) is still reported after it was last
-/// seen.
+/// How long this host keeps reporting a twin after last seeing it. A twin is another machine that
+/// uses this host's name, such as a cloned VM.
 const TWIN_LASTS: Duration = Duration::from_secs(30);
 
 #[derive(Debug)]

@@ -1,7 +1,11 @@
-//! Pure: the desired state of the VIP, and the VIP task's latest report about it.
+//! Pure: the desired state of the VIP, and the latest report from the task that applies that state
+//! to the kernel.
 //!
-//! Invariant: the version rises whenever the desired state changes other than by an extended lease.
-//! Only a report about the current version shows that the VIP is off, fenced or blocked.
+//! The desired state has a version number, which each report echoes. The number rises with every
+//! change, except when a lease is merely extended.
+//!
+//! Invariant: only a report with the current version counts as evidence that the VIP is gone, that
+//! nftables enforces its lease, or that it cannot be added.
 
 use core::time::Duration;
 
@@ -16,8 +20,8 @@ pub(crate) struct Vip {
     report: Option<VipReport>,
     /// Whether the kernel can mute a VIP at present.
     fence_works: bool,
-    /// Whether the current step has found that vip-manager has failed to remove the VIP from this
-    /// host.
+    /// Whether vip-manager has just been found to have left the VIP on this host. Cleared at the
+    /// start of each call of `Machine::step`.
     is_left_behind: bool,
 }
 
@@ -54,8 +58,10 @@ impl Vip {
         self.is_left_behind
     }
 
-    /// Sets the desired state of the VIP. `Kept` (leave the previous process's VIP as it is) is
-    /// valid only from startup until the first other state. After that, it is treated as `Absent`.
+    /// Sets the desired state of the VIP.
+    ///
+    /// `Kept` means leaving in place a VIP that the previous process has added, so it applies only
+    /// at startup. Once any other state has been set, `Kept` is treated as `Absent`.
     pub(crate) fn set_target(&mut self, target: VipTarget) {
         let Some(desired) = &mut self.desired else {
             return;
@@ -80,9 +86,9 @@ impl Vip {
         self.report().is_some_and(|report| report.held)
     }
 
-    /// Returns whether the desired state is `Absent`, and the VIP task has confirmed the removal in
-    /// a report about this very desired state. Always `true` if this daemon does not manage the
-    /// VIP.
+    /// Returns whether the VIP is supposed to be off this host, and its removal has been confirmed.
+    /// A confirmation from before the last change of the desired state does not count. Always
+    /// `true` if this daemon does not manage the VIP.
     pub(crate) fn is_off(&self) -> bool {
         self.desired.is_none_or(|desired| {
             desired.target == VipTarget::Absent
@@ -95,8 +101,8 @@ impl Vip {
         self.is_left_behind || self.report().is_some_and(|report| report.is_bypassed)
     }
 
-    /// Returns whether the VIP is held on a lease with these parameters, and the VIP task has
-    /// confirmed that the kernel will mute the VIP when that lease ends.
+    /// Returns whether this host holds the VIP, and nftables is confirmed to drop the VIP's packets
+    /// when the lease ends. Returns `false` if the current lease does not use `lease_params`.
     pub(crate) fn is_fenced(&self, lease_params: &LeaseParams) -> bool {
         let target = self.desired.map(|desired| desired.target);
         matches!(target, Some(VipTarget::HeldUntil(lease)) if lease.params() == lease_params)
@@ -113,10 +119,9 @@ impl Vip {
     /// Returns how long the store may take to confirm the lock. The lease starts when the request
     /// is sent, so a slower response leaves too little of it to hold the VIP.
     ///
-    /// Without the nftables fence, the kernel must expire the address within the lease. That needs
-    /// 2.3 s of remaining lease, which leaves 0.62 s for the response with the default lock-delay.
-    /// The fence can block the VIP's traffic at any instant, so a slower response is accepted while
-    /// the fence works.
+    /// For example, a lock-delay of 3 s allows 0.62 s, because the kernel needs the last 2.3 s of
+    /// the lease to expire the address. The limit is higher while the nftables fence works, because
+    /// the fence can drop the VIP's packets at any instant.
     pub(crate) fn longest_answer(&self, lease_params: &LeaseParams) -> Duration {
         match self.fence_works {
             true => lease_params.longest_fenced_answer(),

@@ -21,7 +21,8 @@ pub(crate) struct FailoverTimes {
 }
 
 impl FailoverTimes {
-    /// Returns how long it takes to replace a dead daemon whose session ends after twice its TTL.
+    /// Returns the worst-case time for replacing a dead leader. Consul may take up to twice the TTL
+    /// to expire the leader's session, and the lock-delay follows.
     pub(crate) fn slowest(&self) -> Duration {
         self.lease_params.ttl() * 2 + self.lease_params.lock_delay() + MARGIN
     }

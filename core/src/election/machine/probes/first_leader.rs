@@ -174,8 +174,9 @@ impl FirstLeader {
         self.due = Some(now + times.probe_interval());
         if let Some(occupant) = found {
             self.record_occupant(now, occupant);
-        // Count the time without replies from the end of the first unanswered probe. Counting from
-        // its request would be too generous, because sending may have been delayed.
+        // The VIP counts as unused once it has not replied for long enough. Start that clock when
+        // the first unanswered probe has finished. Starting at its request would count too much,
+        // because the probe may have been sent much later.
         } else if probed_at
             >= *self.silent_since.get_or_insert(now) + times.silence_after(self.answered)
         {

@@ -28,12 +28,12 @@ use crate::election::status::Occupant;
 use crate::election::target::Blocker;
 use crate::election::time::Timestamp;
 
-/// The prefix, below the trigger key, of the keys that record the group's VIPs. Each VIP has one
-/// key, `held/<IP>`. A non-empty value means that the group serves the VIP, and an empty value that
-/// it does not.
+/// The prefix of the keys that record which VIPs the group serves. Each VIP has the key `held/<IP>`
+/// below the lock's key. Its value is non-empty if the group serves the VIP, and empty if it does
+/// not.
 ///
-/// These keys appear in the field `GroupRead::reports`, as do [the keys of removed
-/// VIPs](crate::election::machine::removed::REMOVED).
+/// The field `GroupRead::reports` contains these keys, along with [those for VIPs that an operator
+/// has removed](crate::election::machine::removed::REMOVED).
 pub const HELD: &str = "held/";
 
 /// Returns whether the VIP record in `read` shows that the group serves `address`. Returns `None`
@@ -42,9 +42,9 @@ pub fn was_held(read: &GroupRead, address: IpAddr) -> Option<bool> {
     records(read).find_map(|(recorded, is_held)| (recorded == address).then_some(is_held))
 }
 
-/// Returns whether `address` is new to the group, which means that the store shows neither that the
-/// group uses it, nor that an operator has removed it. Always `false` if the store has no VIP
-/// records at all.
+/// Returns whether `address` is new to the group. A VIP is new unless the store shows that the
+/// group uses it, or that an operator has removed it. Always returns `false` if the store has no
+/// VIP records at all.
 pub fn is_new(read: &GroupRead, address: IpAddr) -> bool {
     has_records(read) && was_held(read, address) != Some(true) && !is_removed(read, address)
 }
@@ -67,8 +67,9 @@ pub enum NewAddressCheck {
     /// One unanswered probe is enough. A VIP that the current leader is configured with needs no
     /// probe, unless the store records it as not served.
     SingleProbe,
-    /// Probes must go unanswered for longer than a failover takes. Only a VIP that the store lists
-    /// as the group's own needs no probes. Selected by the option `machine-file`.
+    /// Probes must go unanswered for longer than a failover takes. They are skipped for a VIP that
+    /// the store lists as in use by the group, but not for one that is merely in the leader's
+    /// configuration. Selected by the option `machine-file`.
     FullWait,
 }
 
@@ -130,10 +131,11 @@ pub(crate) struct NewAddressWait {
     /// The VIP records in the store, each with whether the group serves that VIP. `None` before the
     /// first read.
     records: Option<BTreeMap<IpAddr, bool>>,
-    /// The VIPs that the last leader, other than this host, was configured with. An empty list
-    /// means that nothing is known, so a VIP is not treated as new merely because the store has no
-    /// record of it. That happens if the leader published no VIPs, or the store had no records at
-    /// the first read.
+    /// The VIPs that the last leader, other than this host, was configured with. In `SingleProbe`
+    /// mode, a VIP without a record in the store is new if this list lacks it.
+    ///
+    /// An empty list means "unknown", and makes no VIP new. The list is empty if the leader
+    /// published no VIPs, or if the store had no records at the first read.
     leader_vips: Option<Arc<[IpAddr]>>,
     /// The VIPs that the store records as served, but that this host's config file lacks. `None`
     /// before the first read.
@@ -187,9 +189,9 @@ impl NewAddressWait {
         let others = Vec::from_iter(others.map(|(address, _)| address));
         self.new.unserved.retain(|address| others.contains(address));
         self.recorded_for_others = Some(others);
-        // A new group records its VIPs in the store one by one. After the first record, its other
-        // VIPs would look newly added. An empty `leader_vips` prevents that: it means that a
-        // missing record alone does not make a VIP new.
+        // A new group records its VIPs in the store one by one, so the first record would make its
+        // other VIPs look newly added. Prevent that by setting `leader_vips` to the empty list. In
+        // `SingleProbe` mode, a missing record alone then does not make a VIP new.
         if self.records.is_none() && !has_records(read) {
             self.leader_vips.get_or_insert_default();
         }
@@ -268,9 +270,9 @@ impl NewAddressWait {
             if !self.taken.contains(&address) {
                 self.taken.push(address);
             }
-            // A reply lengthens the time for which the VIP must then stay silent. `SingleProbe`
-            // exempts replies from our own hosts, which usually just mean that the VIP is being
-            // moved here from another group.
+            // After a reply, probes must go unanswered for longer before the VIP counts as free.
+            // `SingleProbe` mode makes an exception for replies from the group's own hosts, which
+            // usually just mean that the VIP is being moved over from another group.
             if reply.source == ReplySource::Unknown || !self.is_single_probe() {
                 self.answered.get_or_insert((now, now)).1 = now;
             }
@@ -356,11 +358,12 @@ impl NewAddressWait {
         self.update_contested();
     }
 
-    /// Finds the VIPs that this leader's config file lacks, so that their records in the store can
-    /// be cleared. Runs once each time that this host becomes leader.
+    /// Finds the VIPs that the store lists as in use, but that this leader's config file lacks, so
+    /// that their records can be cleared. Does so once each time that this host becomes leader.
     ///
-    /// It waits until this host has added its own VIPs (`is_held`). If that fails, the next leader
-    /// may still need the records, and would otherwise have to probe those VIPs as new ones.
+    /// Nothing is cleared until this host has added its own VIPs (`is_held`). If it cannot add
+    /// them, another host will lead, and may still use the recorded VIPs. Without the records, that
+    /// host would have to probe them as new ones.
     fn choose_unserved(&mut self, is_held: bool) {
         if !is_held {
             self.has_chosen = false;

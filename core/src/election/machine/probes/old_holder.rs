@@ -117,8 +117,8 @@ impl OldHolder {
 
     /// Returns the machine that keeps this host from leading by still answering for the VIP.
     ///
-    /// Returns `None` if the last probe is older than `longest_wait`, because a host that is really
-    /// blocked keeps probing.
+    /// Returns `None` if the last probe is older than `longest_wait`. A blocked host probes more
+    /// often than that, so such an old reply is no longer the obstacle.
     pub(crate) fn blocking_holder(
         &self,
         now: Timestamp,
@@ -149,8 +149,10 @@ impl OldHolder {
         state: &LockState,
         slowest_failover: Duration,
     ) {
-        // A lock that stays held for this long shows that the store's data is current, even if
-        // heartbeats are blocked. In a restored backup, nothing would renew the holder's session.
+        // Trust the store's list of hosts once the lock has stayed held for longer than the slowest
+        // failover. If the store were only a restored backup, no daemon would renew the holder's
+        // session, and it would have expired by now. Heartbeats normally give this assurance
+        // sooner, but they may be blocked.
         let has_lived = self.is_held_longer_than(now, slowest_failover);
         self.is_forced |= matches!(state, LockState::Abandoned { value, .. } if value == FORCED);
         self.knows_group |= has_lived && self.found.is_none() || self.is_forced;
@@ -174,8 +176,11 @@ impl OldHolder {
         }
     }
 
-    /// Returns whether probes allow this host to take the lock at `at`, and otherwise when to probe
-    /// next. They allow it once no machine has answered for the VIP for the duration `needed`.
+    /// Returns whether this host may become leader at `at`, or must probe the VIP first. It may
+    /// once no machine has answered for the VIP for the duration `needed`.
+    ///
+    /// This applies both to acquiring the lock, and to confirming a lock that this host already
+    /// holds.
     pub(crate) fn clearance(&self, at: Timestamp, needed: Duration) -> Clearance {
         let last_at = at.before(HOLDER_ANSWER_TIME);
         let enough_at = self.silent_since.map(|since| last_at.max(since + needed));
@@ -231,8 +236,8 @@ impl OldHolder {
     /// Starts a probe for another machine that has the VIP, and returns the action that sends it.
     /// `here` is this host's IP address.
     ///
-    /// Once the group's hosts are known, replies from other machines are ignored, unless
-    /// `counts_all` is set.
+    /// Once the group's hosts are known, the probe normally ignores replies from machines outside
+    /// the group. Set `counts_all` to include them.
     pub(crate) fn start_probe(
         &mut self,
         now: Timestamp,

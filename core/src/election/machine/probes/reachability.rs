@@ -62,11 +62,13 @@ pub(crate) struct AddressReachability {
     report_at: Timestamp,
     /// The latest report that this leader has from each standby, by the standby's session.
     reported: BTreeMap<SessionId, StandbyReport>,
-    /// Since when this leader has had a valid report from at least one standby.
+    /// Since when at least one standby has kept this leader informed of whether it can reach the
+    /// VIP.
     reported_since: Timestamp,
     /// Since when all standbys have reported the VIP as reachable.
     answers_since: Option<Timestamp>,
-    /// Whether this host found the VIP unreachable on the previous leader.
+    /// Whether this host, while it was still a standby, could not reach the VIP on the previous
+    /// leader.
     came_unanswered: bool,
     /// Whether this leader is allowed to hand over if no standby can reach its VIP. This is `false`
     /// after the VIP has already moved for that reason, so that it does not circle between the
@@ -82,9 +84,11 @@ struct StandbyReport {
 }
 
 impl AddressReachability {
-    /// Returns the initial state. An unreachable VIP is handed over only once, so that it does not
-    /// circle between the hosts. A process that continues the previous process's session cannot
-    /// know whether that handover has already happened, so it assumes that it has.
+    /// Returns the state at startup.
+    ///
+    /// A leader whose VIP is unreachable may hand over, but not if it got the VIP for that same
+    /// reason. Otherwise the VIP could circle between the hosts. A restarted daemon that continues
+    /// its old session does not know why it got the VIP, so it starts with such handovers disabled.
     pub(crate) fn after(previous: &PreviousSession) -> Self {
         Self {
             may_give_up: !matches!(previous, PreviousSession::Adoptable { .. }),
@@ -151,9 +155,9 @@ impl AddressReachability {
         Some((self.report_at, DeadlineReason::Reachability))
     }
 
-    /// Returns what this standby needs to tell `leader` whether its VIP is reachable: the leader's
-    /// UDP address and secret, and the last probe result. Returns `None` if that result was for
-    /// another leader.
+    /// Returns this standby's last result of probing the VIP, together with the leader's contact
+    /// details for sending it there. Returns `None` if the probe was made while another host was
+    /// leading.
     fn finding_to_report(
         &self,
         leader: Option<&Holder>,
@@ -192,8 +196,8 @@ impl AddressReachability {
 
     /// Drops the standbys' expired reports on whether they can reach the VIP.
     ///
-    /// A VIP that has moved for being unreachable may not move for that reason again at once. This
-    /// also lifts that ban when the VIP has been reachable for `SETTLED`.
+    /// Also allows this leader to hand over an unreachable VIP again, once all standbys have
+    /// reached the VIP for 10 minutes (`SETTLED`).
     pub(crate) fn forget_old_answers(&mut self, now: Timestamp) {
         self.reported
             .retain(|_, reported| now < reported.at + ANSWER_LIFETIME);
@@ -206,9 +210,10 @@ impl AddressReachability {
     pub(crate) fn begin_tenure(&mut self) {
         self.reported.clear();
         self.answers_since = None;
-        // `found` is this host's last probe of the VIP as a standby. If there is none, the host is
-        // probably resuming its own leadership after a short break, so `came_unanswered` and
-        // `may_give_up` keep their values.
+        // If the VIP was unreachable on the previous leader, this host must not pass it on for the
+        // same reason. `found` is this host's last probe as a standby. Without one, this host is
+        // probably resuming its own leadership after a short break, so it keeps its earlier
+        // decision.
         if let Some((_, found)) = self.found.take() {
             self.came_unanswered =
                 core::mem::take(&mut self.is_miss_confirmed) || found != Reachability::Answers;
@@ -228,7 +233,8 @@ impl AddressReachability {
         }
     }
 
-    /// Returns whether this host found the VIP unreachable on the previous leader.
+    /// Returns whether this host, while it was still a standby, could not reach the VIP on the
+    /// previous leader.
     pub(crate) const fn came_unanswered(&self) -> bool {
         self.came_unanswered
     }
@@ -256,8 +262,9 @@ impl AddressReachability {
             .is_some_and(|answers| !answers || self.is_missed)
     }
 
-    /// Returns whether the leader's network port seems dead: its VIP has replied before and no
-    /// longer does, while another machine still replies.
+    /// Returns whether the leader's link to the VIP's network seems dead. That is so if the VIP has
+    /// stopped answering this standby's probes, although other machines on that network still
+    /// answer them.
     pub(crate) fn finds_port_dead(&self, leader: &SessionId) -> bool {
         let found = &self.found;
         self.is_missed && matches!(found, Some((of, Reachability::SilentSince(_))) if of == leader)
@@ -271,8 +278,8 @@ impl AddressReachability {
         is_same_leader.then_some(*found == Reachability::Answers)
     }
 
-    /// Returns whether no standby has reached this leader's VIP for so long that the leader should
-    /// hand over.
+    /// Returns whether this leader should hand over because its VIP is unreachable. All standbys
+    /// that report must have failed to reach the VIP for at least `HAND_OVER_AFTER`.
     pub(crate) fn should_give_up(&self, now: Timestamp) -> bool {
         let is_long =
             |since| now >= since + HAND_OVER_AFTER && now >= self.reported_since + REPORT_WINDOW;

@@ -78,8 +78,8 @@ impl Adopting {
                 self.find.schedule_next(sent, retry);
                 None
             }
-            // The session is gone, or we may not look it up. In the latter case, it expires with
-            // its TTL.
+            // Either the session is gone, or the store has refused the lookup. Start afresh in both
+            // cases. If the session still exists, it expires with its TTL.
             Ok(_) | Err(_) => Some(State::Clearing),
         }
     }

@@ -66,7 +66,8 @@ impl Candidacy {
         self.entry = Attempt::Sent(core.outbox.call(now, timeout, Call::Change(change)));
     }
 
-    /// Schedules another write of the entry, because its content has changed.
+    /// Schedules another write of the key that advertises this host as a candidate, because its
+    /// content has changed.
     pub(crate) fn rewrite(&mut self, now: Timestamp) {
         self.outdated = true;
         if let Attempt::Due(_) = self.entry {
@@ -89,8 +90,8 @@ impl Candidacy {
         differs && !core.departure.wants_permit()
     }
 
-    /// Handles a response from the store. Returns whether `op` is the request that writes or
-    /// deletes the entry.
+    /// Handles the store's response to registering or unregistering this host as a candidate.
+    /// Returns `false` if `op` is a different request.
     pub(crate) fn completed(
         &mut self,
         core: &mut MachineContext,

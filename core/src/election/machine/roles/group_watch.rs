@@ -9,12 +9,11 @@ use crate::election::machine::{CALL_TIMEOUT, DeadlineReason, MachineContext};
 use crate::election::status::Feature;
 use crate::election::time::Timestamp;
 
-/// How many times the first read of the group's keys may fail before this host stops waiting to
-/// learn whether it is drained, and assumes that it is not. A group without a leader is worse than
-/// a drained leader.
+/// After this many failed reads of the group's keys, a host assumes that it is not drained. It
+/// cannot lead while it does not know, and a group without a leader is worse than a drained leader.
 ///
-/// A process that has never read which VIPs were removed from the group keeps waiting, because it
-/// might add an address that now belongs to another server.
+/// The limit does not apply until the process has read which VIPs were removed from the group.
+/// Without that list, it might add an address that now belongs to another server.
 const FIRST_READ_ATTEMPTS: u32 = 3;
 
 #[derive(Debug, Default)]
@@ -76,9 +75,9 @@ impl GroupWatch {
         let sent_at = self.watch.answered_by(op)?.issued_at;
         let read = match result {
             Ok(Answer::Group(read)) => read.clone(),
-            // The store has refused the read, so stop using the candidate entries until the next
-            // session. Do that only if this host has a session now. An unhealthy host may never get
-            // one, and would then never read the entries again.
+            // The store has refused the read, so stop reading the other hosts' entries. The next
+            // session enables that again. A host without a session keeps retrying instead: if it is
+            // unhealthy, it may never get a next session.
             Err(failure) if failure.is_final() && !core.sessions.is_lacking() => {
                 core.problems.disable(Feature::Candidates, failure);
                 // The watch starts over if the feature is enabled again.
@@ -96,14 +95,16 @@ impl GroupWatch {
         };
         self.backoff.reset();
         if read.index < self.index {
-            // The index has fallen: the server is lagging, or was restored. Entries that it no
-            // longer shows may still exist, so read again through the store's raft leader.
+            // The index has gone down, so the responding server is lagging or was restored from a
+            // snapshot. Its response may lack keys that really exist. Discard it, and read again
+            // through the store's Raft leader.
             self.index = 0;
             self.watch = Attempt::Due(sent_at + WATCH_INTERVAL);
             return Some(false);
         }
-        // Rate-limit the watch while the group has no candidate entries. A blocking read of keys
-        // that do not exist returns after every write to any key in the store.
+        // While no candidate is registered, the watched keys may not exist at all. A blocking read
+        // of missing keys returns after every write anywhere in the store, so rate-limit the watch
+        // in that case.
         let at_once = read.index > self.index && !read.candidates.is_empty();
         self.index = read.index.max(1);
         self.watch = Attempt::Due(if at_once {

@@ -32,7 +32,7 @@ pub(crate) struct Joining {
     /// The session of an earlier process, which is found and destroyed before another one is
     /// created.
     leftover: Option<Leftover>,
-    /// How many searches for the earlier process's session have got no response.
+    /// How many requests to look up the previous daemon process's session have got no response.
     searches: u32,
     /// Whether the last request, which may still be in flight, registers the liveness check.
     registering: bool,
@@ -134,13 +134,15 @@ impl Joining {
             )
         };
         if result.as_ref().err().is_none_or(is_ill) {
-            // Keep the daemon's liveness check passing, for two reasons. The store creates the
-            // session only while that check passes, and creating it takes several requests. And if
-            // the store refuses the session because the service's health check fails, other hosts
-            // can see from the liveness check that this host is unhealthy, not off.
+            // Keep the liveness check passing, which tells the store that this daemon is running:
             //
-            // This is safe, because it extends no lease. An earlier session that is bound to the
-            // same liveness check still ends with its TTL.
+            // - The store creates a session only while that check passes, and getting a session
+            //   takes several requests.
+            // - If the session is refused because the service is unhealthy, other hosts can still
+            //   see that this host is up.
+            //
+            // This is safe, because it extends no lease. An old session that is bound to the same
+            // check still expires with its TTL.
             core.liveness.record_sign_of_life();
         }
         if self.registering {
@@ -182,8 +184,8 @@ impl Joining {
                 self.search(core);
                 Attempt::Due(now + self.backoff.next(&mut core.rng))
             }
-            // The request was refused. If we may not look up sessions, a leftover session expires
-            // with its TTL.
+            // The store has refused the request, for example for lack of permission. If it was a
+            // lookup of an old session, give that up: the old session expires with its TTL.
             Err(_) => {
                 // The token may have regained its permissions by the next attempt, including those
                 // for the liveness check.
@@ -217,12 +219,12 @@ impl Joining {
         }
     }
 
-    /// Handles a request that got no response, by searching for the session before another one is
-    /// created.
+    /// Handles a request that got no response. If the request was to create a session, that session
+    /// may exist, so it is looked up before another one is created.
     ///
-    /// In a large cluster, a search among all sessions may always time out. So the search by name
-    /// for an earlier process's session is abandoned after `SEARCHES` attempts, and that session
-    /// expires with its TTL.
+    /// If the request was to find the previous process's session, it is retried. A lookup by name
+    /// is given up after `SEARCHES` retries, because it lists all sessions and may always time out
+    /// in a large cluster. The old session then expires with its TTL.
     fn search(&mut self, core: &mut MachineContext) {
         match &self.leftover {
             Some((_, None)) if self.searches >= SEARCHES => self.give_up_searching(core),

@@ -24,11 +24,13 @@ use crate::election::session::SessionId;
 use crate::election::status::{Holder, StepDownReason, StoreOperation};
 use crate::election::time::Timestamp;
 
-/// How outdated a new leader's view of the group may be.
+/// How long it may take a new leader to see the latest changes to the group's keys in the store.
+/// Until then, the leader postpones two actions:
 ///
-/// For this long, the leader does not delete a switchover request from before its tenure, because
-/// the handover may already have deleted that request. Nor does the leader hand over to a better
-/// candidate, which may be the previous leader in the middle of shutting down.
+/// - Deleting a switchover request from before it became leader. The handover may already have
+///   deleted that request.
+/// - Handing over to a better candidate. That may be the previous leader, which is shutting down
+///   but still appears as a candidate.
 const MAX_VIEW_AGE: Duration = Duration::from_secs(1);
 
 /// The pause before another attempt to rewrite the trigger key or to delete a switchover request.
@@ -37,9 +39,9 @@ const RETRY_PAUSE: Duration = Duration::from_secs(1);
 #[derive(Debug)]
 pub(crate) struct Leading {
     pub(crate) tenure: Tenure,
-    /// How many times in a row the store has confirmed the lock so slowly that the resulting lease
-    /// would expire before the next response. Includes the response with which this host began to
-    /// lead.
+    /// How many times in a row the store was too slow in confirming the lock, up to and including
+    /// the response that made this host leader. A response is too slow if it took longer than the
+    /// lease has left, because the next one would then come after the lease has expired.
     pub(crate) late: u32,
     confirm: Series,
     /// Since when the store has confirmed the lock without a break.
@@ -158,8 +160,9 @@ impl Leading {
             true => often.max(lease_params.relaxed_interval()),
             false => often,
         };
-        // A slow response is normally useless, because the lease counts from the request. But wait
-        // longer while peers extend the lease: any successful read lets them continue.
+        // Choose the timeout for the read of the lock. A lease counts from the request, so a slow
+        // response is normally useless. But allow more time while peers extend the lease. They may
+        // do so for only a limited time after the last successful read, so even a slow read helps.
         let counts = match vouched_at {
             Some(_) => CALL_TIMEOUT,
             None => core.vip.longest_answer(&lease_params),
@@ -224,7 +227,8 @@ impl Leading {
         state.is_leaving() && !self.moves.is_pending() && core.keeps(Rule::VacatedKeyIsRestored)
     }
 
-    /// Schedules a fresh read of the lock: now, or as soon as the read in flight completes.
+    /// Schedules a read of the lock: now, or as soon as the read in flight completes. That read is
+    /// not enough, because it may predate the change that the caller wants to see.
     fn confirm_again(&mut self, now: Timestamp) {
         if self.confirm.is_in_flight() {
             self.again = true;
@@ -295,8 +299,9 @@ impl Leading {
                 return None;
             }
             core.liveness.record_sign_of_life();
-            // Back off briefly, so that a request that fails immediately is not retried in a tight
-            // loop.
+            // Retry after a fraction of the usual interval, so that a read that fails immediately
+            // causes no tight loop. A read that has timed out is not delayed like this, because its
+            // successor has already been sent.
             let retry = now + jitter(interval / 4, &mut core.rng);
             self.confirm
                 .schedule_next(sent, retry.max(sent.issued_at + interval / 2));
@@ -316,9 +321,10 @@ impl Leading {
         } = state
             && by == own
         {
-            // A delayed write of the previous daemon process has activated its voter list. That
-            // list may state a shorter lock-delay, so other hosts could take over during our lease.
-            // Give up the lease.
+            // The lock refers to a voter list that this process did not write, so the store has
+            // applied a delayed write of the previous process. That list may state a shorter
+            // lock-delay than ours, which would let another host take over during our lease. Give
+            // up the lease.
             if core
                 .voter_support
                 .is_foreign_list(*list, &core.params.lease_params)
@@ -387,9 +393,10 @@ impl Leading {
         now >= self.tenure.confirmed_at() + self.tenure.lease().params().relaxed_interval() * 2
     }
 
-    /// Returns when the leader stops relying on its peers to extend the lease, unless they all
-    /// answer another heartbeat. `at` is the send time of the last heartbeat that they all
-    /// answered.
+    /// Returns when the peers' next replies to heartbeats are overdue. From then on, the leader no
+    /// longer counts on them to extend its lease, and reads the lock at the full rate again.
+    ///
+    /// `at` is the send time of the last heartbeat that all of them have answered.
     fn missed_at(&self, core: &MachineContext, at: Timestamp) -> Timestamp {
         let interval = self.tenure.lease().params().confirm_interval();
         at.max(self.tenure.confirmed_at()) + interval.max(core.params.voter_timeout())

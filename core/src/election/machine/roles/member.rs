@@ -1,7 +1,8 @@
 //! Pure: this host as a member of its group, either as a standby or as the leader.
 //!
-//! Every running daemon is a member: it watches the lock and the other hosts, and frees the lock for them.
-//! It needs a session only to be a candidate, and to take the lock.
+//! Every running daemon is a member, even without a session in the store. A member watches the lock
+//! and the other hosts. It can also mark a failed leader's lock as released, so that another host
+//! can take over. A session is needed only to be a candidate, and to take the lock.
 
 use alloc::vec::Vec;
 
@@ -37,8 +38,8 @@ pub(crate) enum Position {
 }
 
 impl Member {
-    /// Returns a member that starts as a standby. If the process has read the lock before the
-    /// machine started, the standby continues from that read.
+    /// Returns a member that starts as a standby. If the daemon has already read the lock during
+    /// startup, the standby uses that result instead of reading it again.
     pub(crate) fn new(core: &mut MachineContext, now: Timestamp) -> Self {
         let mut watches = Watches::new(core, now);
         let standby = match core.params.confirmed_lock.clone() {
@@ -56,8 +57,11 @@ impl Member {
         }
     }
 
-    /// Restarts the watches and reads the lock again, because a session begins or ends. A wait for
-    /// an abandoned lock keeps its start time.
+    /// Restarts the watches and reads the lock again. Call this when this host gets or loses its
+    /// session.
+    ///
+    /// If a standby is waiting out the lock-delay after a leader has lost the lock, that wait
+    /// continues and does not start over.
     pub(crate) fn change_session(
         &mut self,
         core: &MachineContext,
@@ -317,7 +321,8 @@ impl Member {
                 core.departure.record_reason(reason);
                 core.listener.hold_off(now);
                 self.position = Position::Standby(standby);
-                // The session may have ended together with the lock, so check it now.
+                // This host may have lost the lock because its session has expired. Renew the
+                // session now to find out.
                 session?.renew_now(now);
             }
             Next::SessionGone => return Some(self.session_gone(core, now, session?)),
@@ -363,8 +368,10 @@ impl Member {
         State::Resigning(Resigning::holding_nothing(session.id.clone(), now))
     }
 
-    /// Handles the result of a watch, which never starts or extends a lease. At most, it prompts a
-    /// consistent read, or an acquire that checks the lock's index.
+    /// Handles the result of a watch on the lock.
+    ///
+    /// A watch may be stale, so it never starts or extends a lease. At most, it prompts a
+    /// consistent read, or an attempt to acquire the lock with a compare-and-swap.
     fn on_watch_result(
         &mut self,
         core: &mut MachineContext,

@@ -17,9 +17,11 @@ use crate::election::machine::{CALL_TIMEOUT, DeadlineReason, MachineContext};
 use crate::election::rules::Rule;
 use crate::election::time::Timestamp;
 
-/// The minimum time between two writes or deletions of member entries. The responses to these
-/// requests are ignored. Instead, this pause gives the watch on the group's keys time to show the
-/// result, and the request is repeated if it is still needed.
+/// The minimum time between two writes or deletions of member entries (the keys that register hosts
+/// which are not candidates).
+///
+/// A host does not check the response to such a request. It sees the result in its watch on the
+/// group's keys, and repeats the request if necessary. This pause gives the watch time to catch up.
 const INTERVAL: Duration = Duration::from_secs(3);
 
 /// For how long a leader keeps the member entry of a host that does not reply to heartbeats.
@@ -53,8 +55,8 @@ impl MemberEntry {
         self.change(core, now, wanted(core, session));
     }
 
-    /// Deletes the member entry of a host that has not replied to this leader for `KEPT`.
-    /// `led_since` is the start of the tenure.
+    /// Removes a host that is not a candidate from the store, if it has not answered this leader's
+    /// heartbeats for 10 minutes (`KEPT`). `led_since` is when this host became leader.
     pub(crate) fn delete_unreachable(
         &mut self,
         core: &mut MachineContext,

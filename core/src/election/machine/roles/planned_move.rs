@@ -1,10 +1,11 @@
-//! Pure: alongside vip-manager, refuses a planned move while the VIP stays on this host.
+//! Pure: for hosts on which vip-manager moves the VIP. Cancels a switchover, drain or preemption if
+//! vip-manager does not remove the VIP from this host.
 //!
-//! A stopped vip-manager leaves the VIP on the interface, so a handover would cause a permanent
-//! split brain. For a switchover, a drain or a preemption, the leader therefore first *vacates* the
-//! trigger key, by writing a value that names no host, and keeps leading. It resigns only after
-//! vip-manager has removed the VIP. The order matters because a session that has begun to resign
-//! must never lead again.
+//! If vip-manager has stopped, the VIP stays on the interface, so a handover would cause a
+//! permanent split brain. The leader therefore first *vacates* the trigger key: it writes a value
+//! that names no host, which tells vip-manager to remove the VIP. It keeps the lock meanwhile, and
+//! resigns only after the VIP is gone. Resigning first could not be cancelled, because a session
+//! that has begun to resign must never lead again.
 
 use alloc::string::String;
 use core::time::Duration;
@@ -69,14 +70,16 @@ struct PendingMove {
 }
 
 impl PlannedMoves {
-    /// Returns whether the leader is waiting for vip-manager to remove the VIP. The leader has
-    /// taken its name out of the trigger key for that purpose, and must not write it back
-    /// meanwhile.
+    /// Returns whether a handover is waiting for vip-manager to remove the VIP from this host.
+    ///
+    /// vip-manager keeps the VIP while the lock's key contains this host's name. So the leader has
+    /// replaced that name, and must not write it back while this returns `true`.
     pub(crate) const fn is_pending(&self) -> bool {
         self.pending.is_some()
     }
 
-    /// Starts a planned move. `led_since` is the start of this leader's tenure.
+    /// Starts a planned handover, which first waits for vip-manager to remove the VIP from this
+    /// host. `led_since` is when this host became leader.
     pub(crate) fn begin(
         &mut self,
         now: Timestamp,
@@ -91,8 +94,8 @@ impl PlannedMoves {
         });
     }
 
-    /// Removes and returns the pending handover if vip-manager no longer has the VIP on this host.
-    /// The leader may then resign.
+    /// If a handover was waiting for vip-manager to remove the VIP, and the VIP is now gone,
+    /// removes and returns that handover. The leader can then carry it out.
     pub(crate) fn take_cleared(&mut self) -> Option<(StepDownReason, HandoverPlan)> {
         let cleared = self.pending.take_if(|pending| pending.plan.has_vacated)?;
         Some((cleared.step_down_reason, cleared.plan))

@@ -47,9 +47,10 @@ impl Preflight {
                 LockState::NotALock { found, .. } => State::Stopped(Outcome::NotALock(found)),
                 LockState::Held { .. } => State::Joining(Joining::new(core, now)),
                 LockState::Missing | LockState::Released { .. } | LockState::Abandoned { .. } => {
-                    // Tell `vouching` that no session holds the lock. This host answers a leader's
-                    // heartbeats even before it has a session, and needs the lock's state to decide
-                    // whether to continue. The next read of the lock may be a long time away.
+                    // Record now that no session holds the lock, because the next read may be a
+                    // long time away. Even before it has a session, this host answers heartbeats,
+                    // which extends their sender's lease. It needs the lock's state to know when to
+                    // stop doing that.
                     core.vouching.see(&read.state);
                     State::Joining(Joining::new(core, now))
                 }

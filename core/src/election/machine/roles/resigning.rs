@@ -46,25 +46,25 @@ pub(crate) const DEREGISTER_TIMEOUT: Duration = Duration::from_millis(300);
 /// candidacy.
 const MANY_TIMEOUT: Duration = Pacing::SEVERAL.handover_timeout;
 
-/// How long a resigning leader waits for the kernel to remove a VIP that is already muted. After
-/// this time, the leader destroys its session anyway.
+/// How long a resigning leader waits for the kernel to remove the VIP, if nftables already drops
+/// the VIP's packets. After this time, the leader destroys its session anyway.
 ///
-/// The wait is long enough for a standby to take the lock directly from that session (the fast
-/// takeover). Destroying the session earlier would make the standby start waiting again. The wait
-/// is shorter than the time limit for a shutdown.
+/// This is long enough for a standby to complete a fast takeover, which would have to start over if
+/// the session ended sooner. It is also shorter than the time limit for a shutdown.
 const REMOVAL_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// The maximum number of attempts to reset the lock to `(vacant)`, meaning "never had a leader". A
-/// group's first leader does that if it finds the VIP in use on another machine.
+/// How often a new group's first leader tries to reset the lock to `(vacant)`, after finding that
+/// another machine uses the VIP. That value marks the group as never having had a leader.
 ///
-/// The reset is a compare-and-swap. It may need a retry, because a delayed write of the same leader
-/// can change the lock's index.
+/// Each attempt is a compare-and-swap, which can fail if a delayed write of the same leader changes
+/// the lock's index.
 const RETRACTIONS: u8 = 3;
 
 #[derive(Debug)]
 pub(crate) struct Resigning {
     pub(crate) session: SessionId,
-    /// The session's name for the session record. Empty if the session cannot hold the lock.
+    /// The session's name, which is written to disk when the session is marked as given up. Empty
+    /// if there is no chance that the session holds the lock, because no such mark is needed then.
     name: String,
     /// Whether the session's candidate entry exists.
     registered: bool,
@@ -85,8 +85,8 @@ pub(crate) struct Resigning {
     has_released: bool,
     /// Whether the session is being destroyed although the muted VIP may still be on the interface.
     is_address_stuck: bool,
-    /// The number of remaining attempts to reset the lock to `(vacant)`, meaning "never had a
-    /// leader". Zero in an ordinary step-down, which releases the lock instead.
+    /// How many attempts are left to reset the lock to `(vacant)`. Zero in an ordinary step-down,
+    /// which releases the lock instead.
     retractions: u8,
 }
 
@@ -136,8 +136,8 @@ impl Resigning {
 
     /// Starts to step down because another machine already uses the VIP of this new group.
     ///
-    /// The lock is reset to its initial state instead of being released. The next leader then also
-    /// treats the group as new, and probes until the VIP is unused.
+    /// The lock is not released, but reset to `(vacant)`. The next leader then treats the group as
+    /// new too, and probes until the VIP is unused. After a release, it would skip those probes.
     pub(crate) fn retracting(session: &Session, now: Timestamp) -> Self {
         Self {
             retractions: RETRACTIONS,
@@ -165,11 +165,11 @@ impl Resigning {
         }
     }
 
-    /// Starts to end a standby's session.
+    /// Starts to end the session of a standby that, as far as it knows, does not hold the lock.
     ///
-    /// The leader may be handing the lock to this session right now, and ending it then would make
-    /// all hosts wait for the lock-delay. So the standby first withdraws any candidacy, and checks
-    /// who holds the lock.
+    /// If the standby is a candidate, the leader may be handing the lock to it right now. Ending
+    /// the session then would make all hosts wait for the lock-delay. So a candidate first
+    /// unregisters, and then reads the lock to check that it has not received it.
     pub(crate) fn of_standby(session: &Session, now: Timestamp) -> Self {
         let mut resigning = Self::holding_nothing(session.id.clone(), now);
         if session.candidacy.registered {
@@ -196,11 +196,12 @@ impl Resigning {
     }
 
     /// Returns whether this host should still send heartbeats at `at`, although it is resigning. It
-    /// does in two cases:
+    /// should in two cases:
     ///
-    /// - The process has many groups, which share a session and give up their locks one by one.
-    ///   Without heartbeats, a standby would end that session for all groups. These heartbeats stop
-    ///   after a time limit, because this host may be cut off.
+    /// - The process has many groups, which share one session and give up their locks one by one.
+    ///   If the heartbeats stopped, a standby would take this host for dead and end the session,
+    ///   which the other groups still need. These heartbeats have a time limit, because this host
+    ///   may be cut off.
     /// - This host is waiting for vip-manager to remove the VIP. That wait has its own time limit.
     fn sends_heartbeats(&self, core: &MachineContext, at: Timestamp) -> bool {
         let until = self.heartbeats_until.filter(|_| self.holds_the_lock());
@@ -225,9 +226,11 @@ impl Resigning {
         self.led_since.is_some()
     }
 
-    /// Returns whether this handover still counts against the process's limit on concurrent
-    /// handovers, because the store or the successor is still busy with it. A group that is only
-    /// retrying to destroy its session no longer counts.
+    /// Returns whether this handover is still in progress, and so counts against the process's
+    /// limit on concurrent handovers.
+    ///
+    /// It is finished once the store has applied it, and this host has stopped waiting for the
+    /// successor's acknowledgement. Retries to destroy the session do not count.
     pub(crate) fn uses_permit(&self) -> bool {
         matches!(self.step, Step::Acknowledgement(_)) || !self.has_released && self.tries == 0
     }
@@ -287,9 +290,9 @@ impl Resigning {
         if self.sends_heartbeats(core, now) {
             core.beat(now, &self.session);
         } else {
-            // The period for sending heartbeats is over. If the process was frozen, a heartbeat may
-            // still be scheduled within that period. Clear the period, so that no timer keeps
-            // firing for a heartbeat that will never be sent.
+            // Heartbeats have ended, so clear their end time. If the process was frozen, an overdue
+            // heartbeat may still be scheduled before that time. It would never be sent, and its
+            // timer would keep firing.
             self.heartbeats_until = None;
         }
         if let Step::Acknowledgement(notice) = &mut self.step
@@ -304,18 +307,20 @@ impl Resigning {
         self.send_request(core, now);
     }
 
-    /// Returns the step that gives up the lock: a handover to the successor in one transaction, or
-    /// a plain release if there is no suitable successor. A first leader that has found the VIP in
-    /// use elsewhere instead resets the lock to `(vacant)`, meaning "never had a leader".
+    /// Chooses how to give up the lock:
+    ///
+    /// - Normally, it is handed to the successor in one transaction.
+    /// - If there is no suitable successor, it is released.
+    /// - If this host is a new group's first leader and has found the VIP on another machine, the
+    ///   lock is reset to `(vacant)`, which marks the group as new again.
     fn give_away(&self, core: &MachineContext, now: Timestamp) -> Step {
         if self.retractions > 0 && core.keeps(Rule::TenureIsRetracted) {
             return Step::send(Request::Retract(None), now);
         }
         let to = self.plan.to.as_deref();
-        // Choose between a direct handover and a plain release. After a handover, the successor
-        // adds the VIP without probing whether it is in use, whereas after a release it probes. So
-        // hand over only if this host has held the VIP itself, and no other program has put a copy
-        // of it on this host.
+        // A handover makes the successor add the VIP without checking that it is unused. So hand
+        // over only if this host has held the VIP itself, and no other program has added a copy of
+        // it here. Otherwise release the lock, which makes the next leader probe the VIP first.
         let was_refused = matches!(
             core.departure.reason(),
             Some(StepDownReason::Blocked(Blocker::Refused(_)))

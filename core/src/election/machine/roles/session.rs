@@ -142,8 +142,11 @@ impl Session {
         !self.is_renewal_overdue(core, now) && self.confirmed_at >= Some(self.renewed_since + time)
     }
 
-    /// Renews the session if that is due. A renewal has the same timeout as a leader's read of the
-    /// lock, because a shorter one could lose the session on a slow but usable store.
+    /// Renews the session if that is due.
+    ///
+    /// The timeout is derived from the slowest response with which a leader could still hold the
+    /// VIP. A shorter timeout could lose the session on a store that is slow, but fast enough for
+    /// leading.
     pub(crate) fn renew(&mut self, core: &mut MachineContext, now: Timestamp) {
         let lease_params = core.params.lease_params;
         let period = (lease_params.ttl() / 5).min(core.renewal_interval());
@@ -169,9 +172,9 @@ impl Session {
 
 /// Returns the interval between two renewals of the session.
 ///
-/// Three renewals per TTL would keep the session alive. But each response also triggers a refresh
-/// of the daemon's liveness check, which must happen more often. Only a leader that confirms its
-/// lock often enough can use the slow rate, because confirmations trigger that refresh too.
+/// Three renewals per TTL keep the session alive. But the daemon also refreshes its liveness check
+/// after each renewal, and that check may need a shorter interval. A leader that reads its lock
+/// often enough does not need the extra renewals, because each read triggers a refresh too.
 fn renewal_interval(core: &MachineContext, leads: bool) -> Duration {
     let lease_params = &core.params.lease_params;
     match leads && lease_params.confirm_interval() <= core.renewal_interval() {

@@ -43,9 +43,8 @@ pub(crate) struct Standby {
     earlier: Vec<Pending>,
     /// When the last consistent read was sent.
     requested_at: Option<Timestamp>,
-    /// The ID of the last store request that was sent right after a probe had found no other host
-    /// with the VIP. If the response to this request shows that our session holds the lock, this
-    /// host may lead without another probe.
+    /// The last store request that was sent right after a probe had found the VIP unused. If its
+    /// response shows that we hold the lock, this host may lead without probing again.
     cleared: Option<OpId>,
     held: Option<HeldLock>,
     lapse: Option<Lapse>,
@@ -79,8 +78,8 @@ pub(crate) struct Standby {
     /// Whether the previous process may have left the VIP up, and no read has shown yet that the
     /// VIP must be removed.
     adopted: bool,
-    /// How many reads in a row have confirmed our lock too late to add the VIP. The lease counts
-    /// from the request, so a slow response uses it up.
+    /// How many times in a row the store has confirmed our lock too late to hold the VIP. The lease
+    /// counts from the request, so a slow response uses it up.
     late: u32,
 }
 
@@ -101,8 +100,8 @@ enum View {
 /// The request that is still needed to get a lease on a lock that our session already holds.
 #[derive(Debug)]
 enum Claim {
-    /// A consistent read, sent after an ARP or NDP probe has shown that no other host has the VIP.
-    /// The last read does not count, because no probe preceded it.
+    /// A consistent read of the lock, which must be sent after a probe has found no other host with
+    /// the VIP. The previous read does not count, because no probe preceded it.
     Confirmation,
     /// A compare-and-swap write to the lock at this index. A read is not enough, because a
     /// standby's request to take over the lock may already be in flight. The write makes that
@@ -119,8 +118,9 @@ impl Standby {
         }
     }
 
-    /// Returns a standby that starts over by reading the lock. Any wait for the lock-delay that
-    /// `self` has begun carries over, and does not restart.
+    /// Returns a new standby, which starts by reading the lock. If `self` is waiting out the
+    /// lock-delay after a leader has lost the lock, the new standby continues that wait instead of
+    /// restarting it.
     pub(crate) fn waiting_on(&self, now: Timestamp) -> Self {
         Self {
             abandoned: self.abandoned.clone(),
@@ -172,11 +172,12 @@ impl Standby {
         self.adopted
     }
 
-    /// Clears `may_hold` if another session is known to hold the lock, so that a shutdown does not
-    /// release the lock blindly.
+    /// Clears `may_hold` if another session is known to hold the lock, so that this host does not
+    /// try to release the lock when it shuts down.
     ///
-    /// A blind release is unsafe if a restore from a snapshot has given the lock back to our
-    /// session. It would let a host add the VIP while the other leader still has it.
+    /// Such a release would normally just fail. But a restore from a snapshot may have given the
+    /// lock back to our session. The release would then succeed, and let a third host add the VIP
+    /// while the other leader still has it.
     pub(crate) fn record_successor(&mut self, own: &SessionId) {
         self.may_hold &= self.holder().is_none_or(|holder| holder.session == *own);
     }
@@ -354,9 +355,9 @@ impl Standby {
             // handed it over, or the store has applied an acquire that got no response.
             LockState::Missing => self.view = View::Unknown,
             LockState::Held { .. } if ours => self.view = View::Unknown,
-            // The store seems to have been restored from a snapshot, or to have moved on since a
-            // restore. Both affect how long this host waits for the previous leader. A watch can be
-            // stale, so check with a consistent read.
+            // The store seems to have just been restored from a snapshot, or the lock has changed
+            // since an earlier restore. Either affects how long this host must wait for the
+            // previous leader. A watch can be stale, so check with a consistent read.
             _ if core.history.is_old(read) || core.history.is_over(state) => {
                 self.view = View::Unknown
             }

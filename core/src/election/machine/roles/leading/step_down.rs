@@ -28,9 +28,9 @@ impl Leading {
         self.moves.update_drain_pause(core, now);
         let (step_down, plan) = self.reason_to_resign(core, now, own)?;
         let may_refuse = core.may_refuse(&step_down);
-        // After a drain has failed because vip-manager kept the VIP, the leader pauses before it
-        // tries again. A new switchover request overrides that pause, because an operator is
-        // waiting for the outcome.
+        // A handover is cancelled if vip-manager does not remove the VIP, and a drained leader then
+        // pauses before it tries again. Skip that pause for a new switchover request, because an
+        // operator is waiting for the outcome.
         let is_paused = self.moves.is_drain_paused() && self.new_request(core).is_none();
         if may_refuse && (self.moves.is_pending() || is_paused) {
             return None;
@@ -116,8 +116,8 @@ impl Leading {
         Some((StepDownReason::Preempted(best.value.clone()), plan))
     }
 
-    /// Returns the candidates that should replace this leader, each with the instant from which it
-    /// should.
+    /// Returns the candidates that are healthier than this leader or have a higher priority, and so
+    /// should replace it. Each comes with the earliest time for that handover.
     pub(super) fn challengers<'a>(
         &self,
         core: &'a MachineContext,

@@ -1,4 +1,5 @@
-//! Pure: which switchover request a leader follows, and when it deletes one that it cannot follow.
+//! Pure: decides whether a leader carries out an operator's switchover request, and when it deletes
+//! a request that it rejects.
 
 use alloc::borrow::ToOwned;
 use alloc::format;
@@ -19,8 +20,9 @@ impl Leading {
         (request.index > self.tenure.taken_at()? && !self.has_dropped(request)).then_some(request)
     }
 
-    /// Returns the switchover request that this leader rejects, when to delete it, and whether the
-    /// request is older than this tenure.
+    /// Returns the pending switchover request if this leader rejects it, as
+    /// `(request, delete_at, is_old)`. `delete_at` is when to delete the request from the store.
+    /// `is_old` means that the request was made before this host became leader.
     pub(super) fn unwanted<'a>(
         &self,
         core: &'a MachineContext,
@@ -28,9 +30,12 @@ impl Leading {
     ) -> Option<(&'a Request, Timestamp, bool)> {
         let (request, taken_at) = (core.group.request()?, self.tenure.taken_at()?);
 
-        // Do not reject a switchover that is merely delayed: it may be waiting for this group's
-        // turn to hand over, for vip-manager to remove the VIP, or for a change of the voters. Also
-        // skip a request that was already rejected.
+        // Do not reject a request twice, and do not reject one that is still being handled:
+        //
+        // - The handover may be waiting for its turn among the process's groups.
+        // - The handover may be waiting for vip-manager to remove the VIP.
+        // - The request may be a warning of a store outage, for which this leader is still
+        //   preparing.
         if core.departure.wants_permit()
             || self.moves.is_pending()
             || core.voter_support.is_unprepared_for(

@@ -85,8 +85,9 @@ impl Resigning {
         if let Step::Vacate(vacating) = &mut self.step
             && !vacating.completed(core, now, op, &result)
         {
-            // The trigger key could not be rewritten, so destroy the session. The lock-delay then
-            // gives vip-manager time to remove the VIP.
+            // The write that tells vip-manager to remove the VIP has failed. Destroy the session
+            // instead of releasing the lock. The next leader must then wait for the lock-delay,
+            // which gives vip-manager time to remove the VIP here.
             self.step = destroy;
             return None;
         }
@@ -116,9 +117,9 @@ impl Resigning {
                 self.has_released = result.is_ok();
                 let leads_again = result.is_err() && !core.keeps(Rule::SpentSessionNeverLeads);
                 if leads_again && !core.departure.is_stopping() {
-                    // Only the simulation gets here, when it disables the rule that a resigning
-                    // session never leads again. The session's name is only needed on disk, so it
-                    // can be empty.
+                    // Only the simulation gets here. It breaks a safety rule on purpose, by reusing
+                    // a session after a failed attempt to give up the lock. The session's name can
+                    // be empty, because it is only ever written to disk.
                     let session = Session::adopted(core, String::new(), self.session.clone(), now);
                     return Some(State::InSession(session));
                 }
