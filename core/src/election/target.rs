@@ -16,12 +16,12 @@ pub enum VipTarget {
     /// The VIP must not be on the interface.
     Absent,
     /// Leave the VIP as it is: do not add or refresh it. If present, it stays until its lifetime in
-    /// the kernel ends. It is removed early only if another program has tampered with it, for
-    /// example by lengthening that lifetime.
+    /// the kernel ends. It is removed early only if another program has lengthened that lifetime.
     ///
     /// A restarted daemon uses this while it checks whether it is still the leader. That is safe
     /// only if the kernel would stop answering for the VIP by the end of the old lease, without the
-    /// daemon's help.
+    /// daemon's help. A leader also uses this for a VIP that it must not add, such as one that
+    /// another machine may be using.
     Kept,
     /// The VIP must be on the interface until this lease ends.
     HeldUntil(Lease),
