@@ -88,8 +88,9 @@ pub fn parse(arguments: impl IntoIterator<Item = OsString>) -> Result<Cli, clap:
             && !cli.flags.vip_manager_config.is_empty()
         {
             // Like Go's flag package, ignore everything from the first non-flag argument on, such
-            // as a comment or redirection in `ExecStart=`. If no config file precedes that
-            // argument, it is an error instead.
+            // as a comment or redirection in systemd's `ExecStart=`. Do so only if the flags before
+            // it name a config file, and so form a complete command line. Otherwise clap reports
+            // the stray argument as an error.
             let ignored = arguments.len() - position;
             return Ok(Cli { ignored, ..cli });
         }
@@ -108,8 +109,9 @@ pub fn exit_code(error: &clap::Error) -> u8 {
 }
 
 impl Cli {
-    /// Returns whether the command line is for Patroni mode: either `follow` itself, or a command
-    /// about such a daemon.
+    /// Returns whether the command line is for Patroni mode. That covers `vip-elector follow`,
+    /// which starts the daemon in that mode, and commands such as `status --follow`, which inspect
+    /// it.
     pub(crate) const fn follows(&self) -> bool {
         self.flags.follow
     }

@@ -183,8 +183,8 @@ pub struct Group {
     /// The VIPs in the config file if another program, such as vip-manager, manages them; otherwise
     /// empty.
     pub unmanaged: Vec<IpAddr>,
-    /// How long vip-manager may need to remove the VIP after the trigger key has changed; `None`
-    /// with [`Config::manage_vip`].
+    /// How long vip-manager may need to remove the VIP after the trigger key has changed. `None` if
+    /// this daemon manages the VIP itself ([`Config::manage_vip`]).
     pub removal_time: Option<Duration>,
     /// Whether a provider routes the VIP to the leader (`manager-type: hetzner`). Every host then
     /// has the VIP on its interface permanently.
@@ -228,11 +228,12 @@ pub struct Session {
     pub ttl: Duration,
     /// The lock-delay: at most 60 s, and at least 1 s with [`Config::manage_vip`].
     pub lock_delay: Duration,
-    /// How long a standby waits after the leader's last heartbeat before it takes the lock, without
-    /// waiting for the leader's session to expire (a "fast takeover").
+    /// The lock-delay of a fast takeover: how long a standby waits after the leader's last
+    /// heartbeat before it takes the lock. In a fast takeover, the standby does not wait for the
+    /// leader's session to expire.
     ///
-    /// A configured value below 1 s is kept in this field. The field `lock_delay` is set to 3 s in
-    /// that case.
+    /// If this daemon manages the VIP, a configured lock-delay below 1 s applies only to the fast
+    /// takeover. It is then stored here, and the field `lock_delay` is 3 s.
     pub direct_lock_delay: Duration,
     /// Whether `lock-delay` was set explicitly, rather than left at its default.
     pub chose_lock_delay: bool,
@@ -296,7 +297,8 @@ pub enum LogFormat {
     Journald,
 }
 
-/// Access to everything outside of the command line that the configuration is read from.
+/// The config loader's view of the host: its environment variables, files, network interfaces and
+/// name. Tests pass fakes.
 #[derive(Clone, Copy)]
 pub struct Sources<'a> {
     /// Returns an environment variable; `None` if it is not set.
@@ -346,8 +348,9 @@ pub(crate) fn load_without_secrets(
 /// Loads the configuration of a daemon that is already running. Unlike [`load`], this tolerates
 /// empty and repeated health options.
 ///
-/// Version 0.8 accepts such options. If they block the upgrade of a 0.8 daemon, operators must
-/// still be able to inspect and drain that daemon with the new binary.
+/// Version 0.8 accepts such options, so a 0.8 daemon may still be running with them after the
+/// binary has been upgraded. Operators must be able to inspect and drain that daemon with the new
+/// binary.
 pub(crate) fn load_active(flags: &Flags, sources: &Sources<'_>) -> Result<Config, Problems> {
     load_up_to(MAX_GROUPS, Mode::Active, flags, sources)
 }

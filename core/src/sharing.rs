@@ -119,8 +119,9 @@ pub struct Sharing {
     classes: BTreeMap<LocalGroupId, SessionClass>,
     sessions: SessionPool,
     services: BTreeMap<SessionClass, Service>,
-    /// Caches the time and error of the last session creation that failed because of a health
-    /// check. Groups that can share a session share one entry.
+    /// The time and error of the last attempt to create a session that failed because of a health
+    /// check. Groups that can share a session share one entry, so that they do not all repeat the
+    /// failing request.
     refusals: BTreeMap<SessionClass, (Timestamp, Failure)>,
     detaches: PendingDetaches,
     withdrawals: Withdrawals,
@@ -177,8 +178,8 @@ impl Sharing {
         let detaches = &self.detaches;
         self.calls
             .remove_group(group, |ticket| detaches.has(ticket));
-        // The group has ended, but other groups keep its shared sessions alive. Release its keys
-        // from those sessions, because they would not expire.
+        // The group has stopped, but other groups keep renewing the sessions that it shared with
+        // them. Keys that those sessions hold for this group would never expire, so unlock them.
         for session in self.sessions.depart(group) {
             self.detach(group, session, None, DETACH_TIMEOUT);
         }
@@ -320,8 +321,9 @@ impl Sharing {
                 self.services.entry(class).or_default().remove_group(group)
             }
             (Call::SessionLockDelay(holder), _) => {
-                // Release the group's lock if `holder` is one of our sessions that only other
-                // groups use. They keep renewing that session, so the lock would never expire.
+                // `holder` is the session that holds this group's lock. It may be one of our own
+                // sessions that only other groups use. They keep renewing it, so the lock would
+                // never expire. In that case, unlock the key.
                 self.detach_foreign(group, holder.clone(), timeout);
                 Some(call)
             }

@@ -214,11 +214,12 @@ impl Address {
         self.valid.is_none_or(|left| left > longest)
     }
 
-    /// Returns whether `other` is the same address with the same settings, ignoring the creation
-    /// time and exact lifetime, which a routine refresh changes.
+    /// Returns whether `other` is the same address with the same settings. The creation time and
+    /// the exact remaining lifetime are ignored, so that a routine refresh does not count as a
+    /// change.
     ///
-    /// A lifetime over 15 s does differ from a shorter one, because no refresh by this crate sets a
-    /// finite lifetime that long.
+    /// A lifetime that grows beyond 15 s does count as a change. This crate never sets a finite
+    /// lifetime that long, so it may mean that another program has modified the address.
     pub(crate) fn is_like(&self, other: &Self) -> bool {
         let without_time = |one: &Self| Self {
             valid: Some(Duration::ZERO).filter(|_| !one.outlasts_leases()),

@@ -20,12 +20,12 @@ pub struct Claim {
 const SOLICITED: u8 = 0x40;
 
 impl Claim {
-    /// Reads an Ethernet frame; returns `None` if the frame claims nothing, or if no receiver would
-    /// accept the claim.
+    /// Returns which IP address an Ethernet frame claims for which MAC address. Returns `None` if
+    /// the frame makes no such claim, or is invalid so that receivers would ignore it.
     ///
-    /// An ARP packet claims its sender's address, whatever its purpose. A probe has no sender's
-    /// address, and claims nothing (RFC 5227 section 1.1). A Neighbor Advertisement claims its
-    /// target (RFC 4861 section 7.1.2 says which ones are valid).
+    /// Any ARP packet claims its sender's IP address. The exception is an ARP probe, which has no
+    /// sender IP (RFC 5227 section 1.1). A Neighbor Advertisement claims its target address, if it
+    /// is valid under RFC 4861 section 7.1.2.
     pub fn read(frame: &[u8]) -> Option<Self> {
         let body = frame.get(14..)?;
         let claim = match frame.get(12..14)? {

@@ -48,10 +48,10 @@ pub struct Connection {
     id: SocketId,
 }
 
-/// A netlink socket that lists and ends TCP connections, in the network namespace of the thread
-/// that opened it.
+/// A netlink socket that lists and kills TCP connections. It works in the network namespace of the
+/// thread that opened it.
 ///
-/// Its methods block until the kernel answers, so call them on a thread that may block.
+/// Its methods wait for the kernel's response, so call them on a thread that may block.
 #[derive(Debug)]
 pub struct Connections {
     socket: OwnedFd,

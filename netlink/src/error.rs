@@ -110,7 +110,7 @@ pub enum KernelFeature {
     /// nf_tables itself. Unlike its optional features, it can be loaded as a module.
     #[error("nf_tables (CONFIG_NF_TABLES)")]
     NfTables,
-    /// The kernel lacks nftables support for IPv4, IPv6 or ARP.
+    /// The kernel's nftables support for IPv4, IPv6 and ARP. vip-elector creates a table for each.
     #[error("nf_tables for IPv4, IPv6 or ARP (CONFIG_NF_TABLES_IPV4, _IPV6, _ARP)")]
     Families,
     /// Set elements whose timeout a rule can renew.
@@ -179,7 +179,8 @@ pub enum Operation {
     /// Adding a VIP to the fence's nftables sets, before it is added to the named interface.
     #[error("adding {0} on {1} to the nftables fence")]
     Fence(IpAddr, String),
-    /// Restarting the nftables timeout that lets this VIP's traffic pass.
+    /// Telling nftables to let this VIP's traffic pass for longer. The daemon does that by sending
+    /// a packet on the loopback interface, which triggers one of its own rules.
     #[error("renewing the lease of {0} through lo")]
     Renew(IpAddr),
     /// Removing a VIP from the fence's nftables sets.

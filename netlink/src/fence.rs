@@ -61,8 +61,9 @@ pub struct Fence {
     watch: Watch,
     /// The last VIP that could not be added to the nftables sets, and its interface.
     ///
-    /// If set, `restore` tests whether adding works again. It tests with a dummy address of the
-    /// same family, so that another failure cannot block the real VIP's traffic.
+    /// If this is set, `restore` tests whether adding works again. A failed attempt can leave the
+    /// address blocked, so the test uses a dummy address of the same family instead of the real
+    /// VIP.
     refused: Mutex<Option<(Link, IpAddr)>>,
 }
 
@@ -111,16 +112,17 @@ impl Fence {
         })
     }
 
-    /// Adds a VIP to the fence, with a lease of `left()`. Call this before adding the VIP to an
-    /// interface.
+    /// Puts a VIP under the control of the nftables rules, which let its packets pass for `left()`
+    /// from now (the lease) and then drop them. Call this before adding the VIP to an interface.
     ///
-    /// A VIP that is already fenced gets the new lease, even if it was muted. When the lease
-    /// expires, the VIP stays muted until [`Fence::release`], even after this process exits.
+    /// If the rules already control the VIP, it gets the new lease, even if the old one had
+    /// expired. Once a lease has expired, the packets are dropped until [`Fence::release`], even
+    /// after this process exits.
     ///
     /// # Errors
     ///
-    /// Returns [`Error::NoFence`] if another program has removed the fence ([`Fence::restore`]
-    /// recreates it), [`Error::Permission`] or [`Error::Refused`].
+    /// Returns [`Error::NoFence`] if another program has removed the rules ([`Fence::restore`]
+    /// recreates them), [`Error::Permission`] or [`Error::Refused`].
     pub fn hold(
         &self,
         link: &Link,
@@ -170,11 +172,12 @@ impl Fence {
         ruleset.remove(iter::once(Elements::earlier(address)), address)
     }
 
-    /// Returns whether the VIP is in the fence's sets, regardless of which process added it.
+    /// Returns whether the nftables rules control the VIP, regardless of which process added it to
+    /// their sets.
     ///
     /// # Errors
     ///
-    /// Returns [`Error::Refused`].
+    /// Returns [`Error::Refused`] if the sets cannot be read.
     pub fn has(&self, address: IpAddr) -> Result<bool, Error> {
         self.ruleset
             .finds(Elements::anywhere(address), |entry| entry.is_held)
@@ -269,9 +272,9 @@ impl Fence {
         self.renewals.live().into_iter().any(|address| {
             let is_lacking = |entry: Entry| !(entry.is_pinned && entry.is_live);
             let lacks = self.ruleset.finds(Elements::of(address), is_lacking);
-            // The VIP is missing from a set, or has an unexpected timeout. That shows outside
-            // interference only if its lease is still running; otherwise it may just have expired
-            // while we read the set.
+            // If the VIP is missing from one of our nftables sets, or has an unexpected timeout
+            // there, another program may have changed the set. But the entry may also just have
+            // expired while we read it. So report a loss only if the entry should still be valid.
             matches!(lacks, Ok(true)) && self.renewals.lasts(address, Duration::ZERO)
         })
     }
@@ -284,9 +287,9 @@ impl Fence {
     pub fn restore(&self, held: &[(Link, IpAddr, Duration)]) -> Result<(), Error> {
         let start = Instant::now();
         self.ruleset.make(|| Operation::RestoreFence)?;
-        // If an earlier attempt to add a VIP to the nftables sets failed, test that adding works
-        // now. Recreating the rules may not have fixed the cause. Use a dummy address for the test,
-        // because a failure with the real VIP would block its traffic.
+        // If adding a VIP to the nftables sets failed earlier, test that it works now, because
+        // recreating the rules may not have helped. A failed attempt can leave the address blocked,
+        // so test with a dummy address instead of the real VIP.
         let refused = self.refused().take();
         if let Some((link, address)) = refused {
             let stand_in = self_test::stand_in(&self.ruleset.commits, address);

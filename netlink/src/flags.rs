@@ -1,7 +1,7 @@
 //! Applier: reads and sets a network interface's flags, such as `IFF_UP`, with ioctl(2).
 //!
-//! Reading the flags by ioctl does not block on the kernel's global network configuration lock
-//! (rtnl).
+//! Unlike a netlink request, reading the flags by ioctl does not wait for the kernel's global lock
+//! on the network configuration (rtnl).
 
 use std::net::{Ipv4Addr, UdpSocket};
 use std::os::fd::AsRawFd;

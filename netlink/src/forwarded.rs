@@ -13,7 +13,11 @@ use nix::sys::socket::{MsgFlags, SockProtocol, recv, send};
 use crate::connections::{MESSAGE, open_socket};
 use crate::fence::message::values;
 
-/// `IPCTNL_MSG_CT_GET` of `NFNL_SUBSYS_CTNETLINK`. The other numbers are from `linux/netfilter/nfnetlink_conntrack.h`, without `CTA_`.
+/// The netlink message type that requests conntrack entries: `IPCTNL_MSG_CT_GET` in the subsystem
+/// `NFNL_SUBSYS_CTNETLINK`.
+///
+/// The constants below it are attribute types from `linux/netfilter/nfnetlink_conntrack.h`, where
+/// their names have the prefix `CTA_`.
 const GET: u16 = 0x0101;
 const TUPLE_ORIG: u16 = 1;
 const STATUS: u16 = 3;

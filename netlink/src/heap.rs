@@ -1,12 +1,13 @@
-//! Applier: tunes the C library's allocator (mallopt(3)). The module is in this crate because the
-//! daemon's crate has no unsafe code. Apply the settings before starting threads; [`trim`] may be
-//! called at any time.
+//! Applier: tunes the C library's memory allocator with mallopt(3). That needs unsafe code, which
+//! the daemon's own crate does not contain, so the module is here.
+//!
+//! Apply the settings before starting any threads. [`trim`] may be called at any time.
 
 /// Makes the allocator return large blocks to the kernel when they are freed.
 ///
-/// This fixes glibc's mmap threshold, which by default grows to the size of the largest block ever
-/// freed. With a growing threshold, large response buffers would end up on the heap and fragment
-/// it.
+/// glibc does that for blocks above its mmap threshold. By default, it raises the threshold to the
+/// size of the largest block ever freed. Large response buffers would then end up on the heap and
+/// fragment it, so this sets a constant threshold.
 pub fn return_large_blocks() {
     #[cfg(target_env = "gnu")]
     set(libc::M_MMAP_THRESHOLD, 128 * 1024);

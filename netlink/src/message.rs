@@ -90,9 +90,9 @@ pub(crate) fn add_message(index: u32, vip: Vip, lifetime: Lifetime) -> AddressMe
 pub(crate) fn refresh_message(index: u32, vip: Vip, lifetime: Lifetime) -> AddressMessage {
     let mut message = add_message(index, vip, lifetime);
     let mut joins = AddressFlags::Mcautojoin;
-    // When the kernel refreshes an IPv6 address, it copies the address's lifetime to the route to
-    // its subnet. A VIP's lifetime is short, and other addresses need that route too.
-    // `Noprefixroute` makes the kernel leave the route alone.
+    // When the kernel refreshes an IPv6 address, it also gives the subnet's route the address's
+    // lifetime. Prevent that with `Noprefixroute`: a VIP's lifetime is short, and the host's other
+    // addresses in the subnet need the route too.
     if vip.address().is_ipv6() && vip.prefix() < Vip::host(vip.address()).prefix() {
         joins |= AddressFlags::Noprefixroute;
     }
@@ -167,9 +167,10 @@ pub(crate) fn lease_age(message: &RouteNetlinkMessage, now: u32) -> Option<(Addr
         .wrapping_sub(times.tstamp)
         .saturating_sub(1);
     let whole = times.ifa_valid.saturating_add(age / 100);
-    // `whole` estimates the lifetime that the address was given. Allow one second more than the
-    // longest lifetime that we ever set. The estimate can be too high, because the kernel removes
-    // expired addresses late, and `now` is later than the kernel's message.
+    // Treat the address as a VIP if its original lifetime (`whole`) is no longer than the longest
+    // that we ever set. `whole` is only an estimate, so allow one extra second. It can be too high
+    // because the kernel removes expired addresses late, and because `now` is later than the
+    // kernel's message.
     let is_lease = whole <= Lifetime::MAX.as_secs()? + 1;
     is_lease.then_some((
         address_key(message)?,

@@ -361,8 +361,9 @@ impl Drop for PendingAddress<'_> {
             Outcome::Added(_) if caught_up && state.tables.has(&self.key) => {
                 state.tables.claim(self.key);
             }
-            // The address was added, but no notification about it has arrived yet, so add it to the
-            // cache directly.
+            // The kernel has acknowledged the new address, but its notification has not arrived
+            // yet. Nothing says that the address has been removed since, so put it into the cache
+            // directly.
             Outcome::Added(address) if caught_up && fate == Some(PendingStatus::Unnotified) => {
                 state.apply_change(TableChange::Address(self.key, address));
             }

@@ -43,8 +43,9 @@ impl Netlink {
         Ok(matching.map(|(age, _)| age).min())
     }
 
-    /// Lists the machines of both families that have answered the kernel in the last ten minutes,
-    /// the most recent first (`ip neighbour show dev LINK`).
+    /// Lists the IPv4 and IPv6 neighbours on an interface that the kernel has confirmed as
+    /// reachable in the last ten minutes, the most recent first. They come from the ARP and NDP
+    /// cache, as in `ip neighbour show dev LINK`.
     ///
     /// # Errors
     ///

@@ -1,5 +1,5 @@
-//! Applier: resets clients' TCP connections to a VIP's previous host, without knowing their
-//! sequence numbers.
+//! Applier: after a VIP has moved to this host, resets the TCP connections that clients had to its
+//! previous host. It does not need to know their sequence numbers.
 //!
 //! The client is sent an unexpected SYN/ACK. It replies with a challenge ACK that contains the
 //! current sequence numbers (RFC 5961, section 4.2). This host's kernel has no such connection, and
@@ -28,7 +28,8 @@ const TIMEOUT_MS: i64 = 100;
 
 /// A raw socket for one address family, which sends SYN/ACK packets to provoke TCP resets.
 ///
-/// Drop it after use: while open, it receives a copy of every incoming TCP packet.
+/// Drop it after use. While it is open, the kernel makes a copy of every incoming TCP packet for
+/// it, even though the socket's filter discards them all.
 #[derive(Debug)]
 pub struct Resets(OwnedFd);
 

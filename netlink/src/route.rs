@@ -31,19 +31,20 @@ const LASTS: u32 = 60;
 /// The bit of `RTAX_LOCK` that keeps path MTU discovery from changing `RTAX_MTU`.
 const LOCK_MTU: u32 = 1 << 2;
 
-/// A bit that we set in a route's `RTAX_LOCK` bitmask to mark the route as ours, when the operator
-/// has configured a protocol ID other than ours. It is the otherwise unused bit for `RTAX_UNSPEC`.
+/// A bit that marks a route as ours, in the route's `RTAX_LOCK` attribute. It is needed when the
+/// operator has configured another protocol ID for the route, since that ID is our usual marker.
+/// `RTAX_LOCK` is a bitmask, and this is its otherwise unused bit for `RTAX_UNSPEC`.
 ///
-/// The kernel deletes an IPv4 route only if its bitmask matches the request (`fib_metrics_match`),
-/// so we cannot delete another program's route. For IPv6, the kernel ignores the bitmask, and tells
-/// routes apart by their metric.
+/// The kernel deletes an IPv4 route only if its `RTAX_LOCK` matches the request's
+/// (`fib_metrics_match`), so we cannot delete another program's route by mistake. For IPv6, the
+/// kernel ignores `RTAX_LOCK`, and tells routes apart by their metric.
 const LOCK_TAG: u32 = 1;
 
 /// Builds the route to the subnet of `vip`, which must carry the subnet's prefix length.
 ///
-/// An IPv4 route has the VIP as its source, so the kernel removes it with the VIP. IPv6 has no such
-/// link. There, each VIP's route gets its own metric, so that removing one VIP's route leaves those
-/// of other VIPs.
+/// An IPv4 route has the VIP as its source address, so the kernel removes it together with the VIP.
+/// The kernel does not do that for IPv6, so the daemon must remove the route itself. Each IPv6
+/// VIP's route gets its own metric, so that removing it leaves the routes of other VIPs in place.
 pub(crate) fn to_network(link: &Link, vip: Vip) -> RouteMessage {
     let mut message = RouteMessage::default();
     let (address, prefix) = (vip.address(), vip.prefix());

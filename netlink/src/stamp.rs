@@ -2,10 +2,11 @@
 
 use nix::time::{ClockId, clock_getres};
 
-/// Returns the timestamp that an address would get now, in hundredths of a second (`cstamp_delta`).
+/// Returns the current time on the clock with which the kernel timestamps IP addresses, in
+/// hundredths of a second (`cstamp_delta`).
 ///
-/// These timestamps are based on jiffies. `CLOCK_MONOTONIC` differs from them by tenths of a
-/// second, and by any amount in a time namespace.
+/// That clock is based on jiffies. `CLOCK_MONOTONIC` cannot replace it, because it differs by
+/// tenths of a second, and by any amount in a time namespace.
 #[expect(unsafe_code, reason = "nix does not have times(2)")]
 pub(crate) fn now() -> Option<u32> {
     let tick = clock_getres(ClockId::CLOCK_MONOTONIC_COARSE).ok()?;

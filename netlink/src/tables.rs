@@ -81,8 +81,9 @@ impl Tables {
         candidates.peek().is_some() && candidates.all(|link| !link.carrier)
     }
 
-    /// Returns whether the IPv4 /32 `address` is older than every IPv4 address of the interface
-    /// that has a subnet. Returns false if the interface has no such address.
+    /// Returns whether the IPv4 VIP `address`, a /32, was added to the interface before all of its
+    /// regular IPv4 addresses (those with a shorter prefix). Returns `false` if the interface lacks
+    /// the VIP, or has no regular address.
     ///
     /// The order matters because the kernel uses the oldest address as the source when no route or
     /// subnet selects one, as for multicast. A VIP should not be used for that.
@@ -123,12 +124,12 @@ impl Tables {
         self.links.values().any(|link| link.mac == Some(mac))
     }
 
-    /// Returns when an address's lifetime was last refreshed, if that lifetime is short (at most
-    /// [`crate::Lifetime::MAX`]). This is used to recognise VIPs that an earlier process left
-    /// behind.
+    /// Returns when `address` was last refreshed, provided that it looks like one of our VIPs: it
+    /// was given a lifetime of at most [`crate::Lifetime::MAX`]. This is how VIPs that an earlier
+    /// process left behind are recognised.
     ///
-    /// The time comes from the last full dump, so the result is `None` if the address has changed
-    /// since.
+    /// The time comes from the last full dump of the kernel's addresses, so the result is `None` if
+    /// the address has changed since.
     pub fn leased_at(&self, index: u32, address: &Address) -> Option<SystemTime> {
         let key = AddressKey::exact(index, Vip::new(address.address, address.prefix)?);
         self.leases.get(&key).copied()

@@ -1,5 +1,5 @@
-//! Applier: the command `cargo pack`. It prints the packages' paths to standard output, and its
-//! progress to standard error.
+//! Applier: implements `cargo pack`, the command that builds the Debian and RPM packages. It prints
+//! the packages' paths to standard output, and its progress to standard error.
 
 use std::env::consts::ARCH;
 use std::ffi::OsString;

@@ -1,5 +1,5 @@
-//! Driver: file system helpers that read from the source tree, and write into the directory from
-//! which a package is built.
+//! Driver: file helpers for building packages. They read files from the source tree, and write them
+//! into the directory from which a package is built.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;

@@ -1,4 +1,5 @@
-//! Applier: builds the daemon's binary for packaging, with Cargo's progress shown.
+//! Applier: runs Cargo to build the `vip-elector` binary that goes into the packages, and shows
+//! Cargo's progress.
 
 use std::path::PathBuf;
 use std::process::Command;

@@ -78,10 +78,11 @@ fn of_elector(cli: &Cli) -> Option<String> {
             "without a configuration file, --ip, --interface and --trigger-key are all required";
         return Some(why.to_owned());
     }
-    // `--daemon` and `--trigger-key` are two ways to select a group, so the user may give only one.
-    // But a command also inherits the flags of the daemon that it selects. A daemon without a
-    // config file has both `--trigger-key` and `--ip`, so if `--ip` is set, assume that the key was
-    // inherited.
+    // `--daemon` and `--trigger-key` both select a group, so the user may give only one of them.
+    //
+    // But `cli` may also contain flags copied from the running daemon that `--daemon` selects. A
+    // daemon without a config file runs with both `--trigger-key` and `--ip`. So if `--ip` is set,
+    // assume that the key is the daemon's and not the user's.
     (cli.daemon.is_some() && has(TRIGGER_KEY.name) && !has(IP.name))
         .then(|| "--daemon and --trigger-key cannot be used together".to_owned())
 }

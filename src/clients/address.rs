@@ -31,8 +31,8 @@ const LAST_LIST: Duration = Duration::from_millis(5);
 
 /// How long this host waits after removing the VIP before it closes its sockets on that VIP.
 ///
-/// An IPv6 client notices the close and reconnects at once. The delay lets the next leader announce
-/// the VIP first, so that the client does not try this host again.
+/// When a socket is closed, an IPv6 client notices and reconnects at once. By then, the next leader
+/// should have announced the VIP, or the client would try this host again.
 const END: Duration = Duration::from_millis(200);
 
 /// The maximum number of previous leaders whose connection lists are kept. The least recently
@@ -63,8 +63,9 @@ pub(super) enum Stage {
     Away,
     /// The VIP is on this host and has been announced.
     Here,
-    /// The VIP was removed from this host at the time `at`. `listed` is true once this host has
-    /// compiled its final list of client connections, for the next leader to reset.
+    /// The VIP was removed from this host at the time `at`. This host then makes a final list of
+    /// its client connections, so that the next leader can reset them. `listed` is true once it
+    /// has.
     Left { at: Timestamp, listed: bool },
 }
 
@@ -76,7 +77,8 @@ struct ReceivedLists {
     own_at: Timestamp,
 }
 
-/// The connection lists received from one leader, as datagrams by part number.
+/// The latest list of client connections that one leader has sent for the VIP. A list is split into
+/// datagrams, which are stored by their number within the list.
 #[derive(Debug)]
 struct List {
     newest: BTreeMap<u16, Part>,
@@ -152,7 +154,8 @@ impl Address {
         }
         for connection in part.connections() {
             if self.is_new(connection) {
-                // Reset these connections first, since those already queued may come from an
+                // This list has only just arrived, so it is probably from the leader that this host
+                // has replaced. Reset its connections first, because the queued ones may be from an
                 // earlier leader.
                 self.first.push_front(connection);
             }
@@ -209,8 +212,9 @@ impl Address {
         }
     }
 
-    /// Stores the connections that were open when this host lost the VIP, so that they can be reset
-    /// if the VIP later returns to this host.
+    /// Stores the client connections that were open when this host lost the VIP. If the VIP moves
+    /// away and soon comes back, their clients may still be waiting on them, so this host then
+    /// resets them itself.
     pub(super) fn has_listed_last(&mut self, now: Timestamp, own: Vec<Connection>) {
         if let Stage::Left { at, .. } = self.stage {
             self.stage = match own.is_empty() {
@@ -241,10 +245,11 @@ impl Address {
 impl ReceivedLists {
     /// Stores one datagram of the list of client connections that a leader sends periodically.
     ///
-    /// The first list from a new sender is stored alongside those of other hosts, because it does
-    /// not prove that the sender is the latest leader. Once that sender starts another list, it has
-    /// had time to reset its predecessors' clients. Lists that other hosts sent before its previous
-    /// list are then dropped.
+    /// Lists from several hosts are kept, because one list does not prove that its sender is the
+    /// latest leader. But when a host starts another list, it has had time to reset its
+    /// predecessors' clients, so their lists are dropped. For example, if lists arrive from A, then
+    /// B, then B again, A's list is dropped. It would be kept if it had arrived between the two
+    /// from B.
     fn take(&mut self, now: Timestamp, part: Part) {
         let is_of_sender =
             |list: &List| list.head().is_some_and(|head| head.from == part.head.from);
@@ -282,8 +287,8 @@ impl List {
         self.newest.values().next().map(|part| &part.head)
     }
 
-    /// Adds a datagram, unless it belongs to an outdated list. Returns whether it starts a newer
-    /// list.
+    /// Stores one datagram of this leader's list of client connections, unless a newer list has
+    /// already begun to arrive. Returns whether the datagram is the first to arrive of a new list.
     fn take(&mut self, now: Timestamp, part: Part) -> bool {
         let sequence = self.head().map_or(0, |head| head.sequence);
         if part.head.sequence < sequence {

@@ -34,8 +34,8 @@ const LIST_COST_FACTOR: u32 = 60;
 const TIMES: u32 = 3;
 const REPEATED: Duration = Duration::from_secs(5);
 
-/// How many client connections are reset in a row before the worker sleeps for `PAUSE`. The limit
-/// spreads out the load that the reconnecting clients put on the server.
+/// How many client connections are reset in a row before the worker sleeps for `PAUSE`. Each reset
+/// makes a client reconnect, so the pauses keep all clients from hitting the server at once.
 const RESETS: usize = 128;
 const PAUSE: Duration = Duration::from_millis(1);
 
@@ -50,17 +50,19 @@ const LOCATE_TRIES: u32 = 50;
 /// The interval at which to check whether another host leads, after this host has given up a VIP.
 const SCAN_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The ratio of idle time to CPU time for the worker's scans of all VIPs. After a scan that took 1
-/// ms, incoming commands cannot trigger another for 39 ms. Without this limit, thousands of groups
-/// that start or move at once would each cause a scan.
+/// Limits the CPU time that the worker spends on scanning all VIPs for due work. After a scan,
+/// incoming commands cannot trigger another for this many times as long as the scan took: 39 ms
+/// after a scan of 1 ms.
+///
+/// Without this limit, thousands of groups that start or move at once would each cause a scan.
 const SCAN_COST_FACTOR: u32 = 39;
 
 /// The maximum number of connection-list datagrams stored for all VIPs together, which is about 24
 /// MB.
 const MEMORY: usize = 20_000;
 
-/// The longest time for which the worker thread sleeps when it has no work scheduled. Waking this
-/// late loses nothing: a connection reset that is still unsent after an hour is useless anyway.
+/// How long the worker thread sleeps when it has no work scheduled. A command wakes it earlier, so
+/// this only needs to be long.
 const IDLE: Duration = Duration::from_secs(3600);
 
 const SOCKETS: &str = "allow this process to list the kernel's sockets";
@@ -76,9 +78,9 @@ pub(super) struct Worker {
     /// The sockets for IPv4 and IPv6, open only while clients are being reset.
     resets: [Option<Resets>; 2],
     list_at: Timestamp,
-    /// How many datagrams with other hosts' lists of client connections are held in memory, summed
-    /// over all VIPs. Each scan of the VIPs recounts them; between scans, the number may be too
-    /// high.
+    /// How many datagrams this worker has stored, for all VIPs together. They contain other hosts'
+    /// lists of client connections, and `MEMORY` limits their number. Discarded datagrams are still
+    /// counted until `scan` next recounts them.
     remembered: usize,
     /// The advice logged for the current problem, kept so that the warning is not repeated; `None`
     /// if there is no problem.
@@ -201,9 +203,10 @@ impl Worker {
         let begun = clock::thread_cpu_time();
         let of_connections = self.scan();
         let next = self.next();
-        // The pause before the next scan is proportional to this scan's CPU time. Leave out the
-        // time spent on listing and closing connections, so that having many clients does not delay
-        // their resets.
+        // After a scan, new commands must wait for a time that is proportional to the scan's CPU
+        // time. Do not count the time spent on listing and closing connections. It grows with the
+        // number of clients, so many clients would cause a long wait, and their resets would be
+        // late.
         let of_addresses = clock::thread_cpu_time().saturating_sub(begun + of_connections);
         let now = clock::now();
         (now + of_addresses * SCAN_COST_FACTOR, next.max(now + PAUSE))

@@ -14,7 +14,8 @@ use crate::doctor::report::{Findings, Level, Report, Subject};
 use crate::doctor::{self, Examination};
 use crate::operate::{self, Settings};
 
-/// The exit status if `--before` forbids a restart: `EX_DATAERR` of sysexits.h.
+/// The exit status of `doctor --before` if it finds that the upcoming restart of the service must
+/// not go ahead. It is `EX_DATAERR` of sysexits.h.
 const EXIT_NO_RESTART: u8 = 65;
 
 /// A configuration whose files have been read, and whose other checks are still to be run.
@@ -112,10 +113,13 @@ fn prepare(settings: &Settings, cli: &Cli, host_name: &str) -> anyhow::Result<Op
     let mistakes = files
         .as_ref()
         .map_or_else(Some, |files| files.config_errors.as_ref());
-    // Choose between the files on disk and the configuration that the running daemon has loaded.
-    // Check the loaded one if the daemon has refused a reload, or if the files have errors. There
-    // are two exceptions for errors: a file that is merely unreadable gets its own advice, and
-    // `--before` asks whether a restart would work, which depends on the files.
+    // Normally, check the config files on disk. Check the configuration that the running daemon has
+    // loaded instead in two cases:
+    //
+    // - The daemon has refused a reload.
+    // - The files have errors. This does not apply to a file that is merely unreadable, which gets
+    //   its own advice. Nor does it apply to `--before`, which asks whether a restart would work,
+    //   and a restart reads the files.
     let has_typo = mistakes.is_some_and(|mistakes| !mistakes.lack_permission());
     let mut reports = settings.reports().into_iter();
     let is_refused = reports.any(|report| report.refused_reload.is_some());

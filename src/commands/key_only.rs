@@ -35,8 +35,9 @@ impl TriggerKeyFlag {
         Some(format!("dcs-type: consul\ntrigger-key: {key}\n").into_bytes())
     }
 
-    /// Returns whether the environment variable must be ignored because it would override
-    /// `--trigger-key`.
+    /// Returns whether `--trigger-key` overrides the environment variable `variable`, which the
+    /// caller must then hide from the config loader. The loader gets the flag's value as a config
+    /// file, so it would otherwise prefer `VIP_TRIGGER_KEY`.
     pub(super) fn overrides_variable(&self, variable: &str) -> bool {
         self.0.is_some() && variable == "VIP_TRIGGER_KEY"
     }

@@ -1,4 +1,5 @@
-//! Applier: loads the configuration specified by this process's own command line and environment.
+//! Applier: loads the configuration from this process's own command line, environment and config
+//! files, without asking a running daemon.
 
 use std::ffi::OsString;
 use std::io;

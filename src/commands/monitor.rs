@@ -66,8 +66,9 @@ fn host_verdicts(cli: &Cli) -> anyhow::Result<Verdicts> {
     let host_name = prepare(cli)?;
     let cli = &target::resolve_vips(cli, &host_name);
     let all = Settings::of_all(&load_config::arguments(), cli)?;
-    // Find the services that should run but are stopped. Skip this if no daemon runs at all: the
-    // command then falls back to the stopped service's config file, and would report it twice.
+    // Find the services that should run but are stopped. Skip this if no daemon runs at all. In
+    // that case, `all` already has the stopped service's config file, so the service would be
+    // reported twice.
     let stopped = match all.iter().any(Settings::has_daemon) {
         true => operate::stopped_services(cli),
         false => Some(Vec::new()),

@@ -38,8 +38,9 @@ pub(super) fn run(
         command,
         OperatorCommand::Drain(_) | OperatorCommand::Resume(_)
     );
-    // Include the groups of stopped daemons. If no daemon runs at all, there is nothing to add,
-    // because the command has already fallen back to the host's only config file.
+    // `drain` and `resume` also apply to the groups of stopped daemons, so add their config files.
+    // Skip this if no daemon runs at all, because `all` then already has the host's only config
+    // file.
     let is_complete = match covers_stopped && all.iter().any(Settings::has_daemon) {
         true => add_stopped(&mut all, cli),
         false => true,
@@ -91,8 +92,10 @@ fn add_stopped(all: &mut Vec<Settings>, cli: &Cli) -> bool {
     is_complete
 }
 
-/// Runs a command for each of several daemons. A drain that may be refused is checked for all
-/// daemons before any group is drained.
+/// Runs a command for each of several daemons on this host.
+///
+/// A drain may need the operator's confirmation, or be refused because of `--unless-last`. That is
+/// settled for all daemons first, so that a refusal does not leave the host partly drained.
 fn execute_for_several(
     all: &[Settings],
     command: &OperatorCommand,

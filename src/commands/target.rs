@@ -62,8 +62,8 @@ impl Target {
     }
 }
 
-/// Loads the configuration and creates the store client for `settings`. The inner error means that
-/// no part of the configuration is usable.
+/// Loads the configuration and creates the store client for `settings`. Returns `Ok(Err(_))` if the
+/// configuration has errors that leave no part of it usable.
 ///
 /// # Errors
 ///
@@ -138,8 +138,8 @@ pub(super) fn resolve_vips(cli: &Cli, host_name: &str) -> Cli {
     let key_of = |settings: &Settings, vip: IpAddr| {
         let has_vip = |report: &GroupReport| report.addresses.iter().any(|own| own.address == vip);
         let reported = settings.reports().into_iter().find(has_vip);
-        // Fall back to the config files, because a daemon that leaves the VIP to vip-manager does
-        // not report it.
+        // If vip-manager manages the VIP, the daemon's status does not list that VIP. So if no
+        // group in the status has it, look for it in the config files.
         reported.map(|report| report.group).or_else(|| {
             let mut groups = managed(settings, host_name)?.groups.into_iter();
             let group = groups.find(|group| group.unmanaged.contains(&vip))?;

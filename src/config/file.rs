@@ -165,8 +165,9 @@ impl File {
         self.settings.get(name)
     }
 
-    /// Returns one of the unvalidated vip-manager settings (`VIP_MANAGER_ONLY`); `None` if it is missing or
-    /// empty.
+    /// Returns a vip-manager setting that the file parser accepts without validating it, such as
+    /// `etcd-user`. `VIP_MANAGER_ONLY` lists these settings, which matter only on etcd or in
+    /// Patroni mode, if at all. Returns `None` if the setting is missing or empty.
     pub(super) fn unchecked(&self, name: &str) -> Option<&Entry> {
         self.unchecked.get(name)
     }
@@ -387,7 +388,9 @@ impl Entry {
         (!first.value.is_empty()).then(|| first.clone())
     }
 
-    /// Returns the entry's origin; `None` if its key is a legacy alias.
+    /// Returns where the file sets this setting, but only if it uses the setting's current name.
+    /// Returns `None` if it uses a legacy alias, because only the current name takes precedence
+    /// over a legacy environment variable.
     pub(super) fn present_origin(&self) -> Option<&Origin> {
         (!self.older).then_some(&self.origin)
     }

@@ -39,14 +39,14 @@ const MIN_SECRET_LENGTH: usize = 16;
 #[derive(Clone, Debug)]
 pub(crate) struct Follow {
     pub(crate) params: FollowerParams,
-    /// Whether several Patroni members can match the trigger key and value at once, as with the
-    /// path `/replica`.
+    /// Whether the VIP follows a Patroni health check that several members can pass at once, such
+    /// as `/replica`, rather than one that only the leader passes.
     pub(crate) is_for_replicas: bool,
     /// The base URL of the local Patroni's REST API, if known.
     pub(crate) patroni_url: Option<Url>,
-    /// Whether `patroni_url` was inferred from `dcs-endpoints` rather than set explicitly. An
-    /// inferred URL may point to another host's Patroni, if the config file was copied from that
-    /// host.
+    /// Whether `patroni_url` was taken from `dcs-endpoints`, because `patroni-url` is not set. The
+    /// URL may then point to another host's Patroni by mistake, if the config file was copied from
+    /// that host.
     pub(crate) is_endpoint: bool,
     pub(crate) patroni_tls: Tls,
     pub(crate) reread_tls: Option<Reread<Tls>>,
@@ -109,7 +109,8 @@ impl Draft {
         })
     }
 
-    /// Completes the Patroni-mode settings. Returns `None` only if a problem was reported.
+    /// Builds the final Patroni-mode settings, by adding those that depend on the group and on the
+    /// store connection. Returns `None` only if a problem was reported.
     pub(super) fn finish(
         self,
         reader: &mut Reader<'_>,

@@ -1,5 +1,5 @@
-//! Pure: reads the settings of one group: its trigger key, trigger value, VIPs and per-group
-//! options.
+//! Pure: reads the settings of one group: the store key that its hosts compete for (`trigger-key`),
+//! this host's name in it (`trigger-value`), its VIPs, and its other options.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -253,7 +253,8 @@ fn is_hetzner(reader: &mut Reader<'_>) -> bool {
     };
     let fault = match written.value.as_str() {
         text if keyword(text) == "basic" => return false,
-        // The comparison is case-sensitive, because vip-manager treats `Hetzner` as `basic`.
+        // Accept `hetzner` only in lower case. vip-manager does not recognise other spellings, and
+        // uses its default type, `basic`, for them.
         "hetzner" if reader.manage_vip => Fault::Hetzner,
         "hetzner" => return true,
         _ => Fault::NotOneOf { known: "basic" },

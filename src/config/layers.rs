@@ -186,8 +186,9 @@ impl<'a> Reader<'a> {
 
     /// Returns a vip-manager setting from its flag or its `VIP_*` environment variable.
     ///
-    /// A legacy variable name applies only if neither a variable nor a config file sets the setting
-    /// under its current name, because vip-manager has ignored the legacy variables since 5.0.
+    /// Some variables also have a legacy name, which vip-manager has ignored since version 5.0. A
+    /// leftover legacy variable must not override a current setting. So it is used only if no
+    /// variable or config file sets the setting under its current name.
     pub(super) fn vip_environment(&mut self, setting: &'static str) -> Option<Written> {
         if let Some(typed) = self.typed(setting) {
             return Some(typed);
@@ -229,8 +230,9 @@ impl<'a> Reader<'a> {
         by_variable.or_else(|| older.filter(|_| overriding.is_none()))
     }
 
-    /// Looks up a setting that the store's own tools read from a variable: first the flag, then that
-    /// variable, then the `vip-elector:` mappings of the files.
+    /// Looks up an option that Consul's or etcd's own tools read from an environment variable, such
+    /// as `CONSUL_CLIENT_CERT`. The flag has the highest precedence, then `variable`, then the
+    /// `vip-elector:` section of the config files.
     pub(super) fn with_variable<T>(
         &mut self,
         option: &OwnOption<T>,
@@ -270,7 +272,8 @@ impl<'a> Reader<'a> {
     }
 }
 
-/// Returns the legacy environment variable names of a setting, which vip-manager reads up to 4.2.
+/// Returns the legacy names of a setting's environment variable. vip-manager reads them in version
+/// 4.2 and earlier.
 fn older_variables(setting: &str) -> BTreeSet<String> {
     let known = SETTINGS.iter().find(|(name, _)| *name == setting);
     let older = known.map_or(&[][..], |(_, older)| *older);

@@ -26,7 +26,7 @@ pub(super) enum Mode {
     Active,
 }
 
-/// Loads a configuration of at most `most` groups.
+/// Loads the configuration. It is an error if it has more than `max_groups` groups.
 pub(super) fn load_up_to(
     max_groups: usize,
     mode: Mode,

@@ -201,10 +201,10 @@ fn without_weights<'a>(
         {
             let mut written = weight.with_value(format!("weight {}", number.value));
             words = match rest {
-                // In keepalived, `weight N reverse` inverts a check, which we do not support. If we
-                // ignored these words, the check would pass exactly when it should fail. So warn,
-                // and leave them in the list of names to check. No unit or interface has such a
-                // name, so the check always fails.
+                // In keepalived, `weight N reverse` inverts a check, which we do not support.
+                // Dropping the suffix would make the check pass exactly when it should fail. So
+                // warn, and treat `weight`, `N` and `reverse` as further names to check. No unit or
+                // interface has those names, so the check always fails.
                 [next, ..] if next.value == "reverse" => {
                     written.value.push_str(" reverse");
                     findings.warning(option, &written, WarningKind::ReverseWeight);

@@ -29,7 +29,8 @@ pub(super) struct Process {
 }
 
 impl Process {
-    /// Reads the options, and sets [`Reader::manage_vip`], which is `false` after a problem.
+    /// Reads the process-wide options. Also sets [`Reader::manage_vip`], to `false` if the value of
+    /// `manage-vip` is invalid.
     pub(super) fn resolve(reader: &mut Reader<'_>) -> Self {
         let is_implied = reader.flags.get(IP.name).is_some() || reader.follows.is_some();
         let manage_vip = reader.option(&MANAGE_VIP.with_default(is_implied));

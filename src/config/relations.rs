@@ -28,8 +28,9 @@ const MIN_LIVENESS_TTL: Duration = Duration::from_secs(1);
 /// default interval.
 const MIN_LOCK_DELAY_MANAGED: Duration = Duration::from_millis(250);
 
-/// Warn if the trigger keys are spread over more than this many directories in the store. Each
-/// directory takes two blocking queries, out of the 200 that a Consul agent accepts.
+/// A warning is given if the groups' trigger keys have more than this many different parent
+/// prefixes, such as `vips` in `vips/web`. Watching each prefix takes two connections to the Consul
+/// agent. The agent accepts 200 from one address, which all programs on the host must share.
 const MANY_KEY_PREFIXES: usize = 8;
 
 /// Runs all cross-checks. Returns longer default timeouts if the number of groups or IPv6 VIPs
@@ -158,13 +159,13 @@ fn check_liveness(by_kernel: bool, draft: &Draft<'_>, findings: &mut Findings) {
     }
 }
 
-/// Validates a group's `check-id` against `check-mode` and the earlier groups' IDs.
+/// Validates a group's `check-id`, the Consul check that must pass for this host to lead. Whether
+/// groups may use different checks depends on `check-mode`:
 ///
-/// With `check-mode: watch`, differing IDs are an error, because a process can watch only one
-/// check.
-///
-/// With `check-mode: session`, they work but cause a warning: the daemon would not notice a check's
-/// service entering Consul's maintenance mode.
+/// - With `watch`, that is an error, because a process can watch only one check.
+/// - With `session`, it works, because each group's session has its own check. It still causes a
+///   warning, because the daemon would not notice when a check's service is put into Consul's
+///   maintenance mode.
 fn check_consul_check<'a>(
     process: &Process,
     group: &'a Draft<'_>,

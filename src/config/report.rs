@@ -65,7 +65,8 @@ impl<K: fmt::Display> Report<K> {
         }
     }
 
-    /// Returns the message without its file and line, for a file that does not exist yet.
+    /// Returns the message without the file name and line number. `join` uses this when it
+    /// validates a config file that it has not written yet, which the operator could not look at.
     pub(crate) fn without_origin(mut self) -> String {
         self.origin = Origin::Default;
         self.to_string()

@@ -31,10 +31,10 @@ impl Reader<'_> {
         self.get_unless(None, option)
     }
 
-    /// Returns the value of an option that only has an effect together with another setting.
+    /// Returns the value of an option that has an effect only together with another setting.
     ///
-    /// If that other setting is missing, `unmet` has its name. The option is then left out of the
-    /// `check-config` output, and causes a warning if it is set.
+    /// If that other setting is missing, pass its name as `unmet`. The option is then left out of
+    /// the `check-config` output, and setting it causes a warning.
     pub(super) fn get_unless<T: Copy>(&mut self, unmet: Unmet, option: &OwnOption<T>) -> T {
         let found = self.option(option);
         self.record(unmet, option, found.as_ref());

@@ -19,11 +19,11 @@ use super::{Config, Group};
 /// another host. With more groups, that would be too expensive.
 pub(crate) const MAX_PROMPT_GROUPS: usize = 100;
 
-/// The maximum number of groups in a process that supports vouching. Vouching lets a leader keep
-/// its VIP during a store outage, as long as its peers promise not to take over.
+/// The maximum number of groups with which a process still supports vouching. Vouching lets a
+/// leader keep its VIP during a store outage, as long as the other hosts promise not to take over.
 ///
-/// It requires each leader to write a list of those peers to the store. With more groups, writing
-/// the lists would cost more than the elections themselves.
+/// For that, each group's leader must write a list of the promising hosts to the store. With more
+/// groups, writing these lists would cost more than the elections themselves.
 pub(crate) const MAX_VOUCHING_GROUPS: usize = 2000;
 
 /// The maximum number of groups in a process. Every host lists the keys of all groups, and with
@@ -55,8 +55,9 @@ impl Config {
         self.pacing_of(self.groups.len())
     }
 
-    /// Returns how often to send store requests and heartbeats with `groups` running groups. That
-    /// number may have changed since the process started with this configuration.
+    /// Returns the rate limits for store requests and heartbeats that suit a process with `groups`
+    /// groups. That number may differ from the one in this configuration, because a reload can add
+    /// and remove groups.
     pub(crate) fn pacing_of(&self, groups: usize) -> Pacing {
         pacing(groups, self.has_many_groups())
     }
@@ -112,8 +113,11 @@ impl LongTimes {
         step.map(|(.., times)| times)
     }
 
-    /// Returns a copy of `group` with these timeouts. An explicit `lock-delay` leaves the group
-    /// unchanged, and an explicit `ttl` is kept.
+    /// Returns a copy of `group` with its default lock-delay, session TTL and liveness TTL
+    /// lengthened for a large process.
+    ///
+    /// If the operator has set `lock-delay`, nothing is changed. If the operator has set `ttl`,
+    /// that value stays, and also caps the lock-delay.
     pub(crate) fn apply(self, group: &Group) -> Arc<Group> {
         let mut group = group.clone();
         let session = &mut group.session;

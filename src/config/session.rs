@@ -36,25 +36,31 @@ pub(super) const MAX_TTL: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// The time that vip-manager needs, in addition to its polling interval, to remove a VIP.
 const LOCK_DELAY_BEYOND_INTERVAL: Duration = Duration::from_secs(1);
-/// The default lock-delay for a takeover after session expiry, when this daemon manages the VIP. It
-/// gives the old leader's kernel time to expire the VIP before another host adds it.
+/// The default of the long lock-delay, if this daemon manages the VIP itself. A standby waits this
+/// long after a dead leader's session has expired. That gives the old leader's kernel time to
+/// expire the VIP before another host adds it.
 const LOCK_DELAY_MANAGED: Duration = LOCK_DELAY.syntax.default;
 /// The minimum lock-delay at which the leader can renew its lease in time through the store alone,
 /// without help from peers.
 pub(crate) const MIN_LOCK_DELAY_WITHOUT_VOTERS: Duration = Duration::from_secs(1);
 
 impl Session {
-    /// Returns the configured lock-delay, but at least 3 s.
+    /// Returns the long lock-delay: the configured one, but at least 3 s. It gives a dead leader's
+    /// kernel time to expire the VIP.
     ///
-    /// It applies unless standbys may take over as soon as heartbeats stop. For that, this host
-    /// must be able to block its VIP with nftables, and the leader must have listed those standbys
-    /// in the store.
+    /// It is the fallback for the fast takeover, in which a standby acts on missed heartbeats
+    /// without waiting for the leader's session to end. It applies if this host cannot block its
+    /// VIP with nftables. It also applies until the leader has written to the store which standbys
+    /// may do a fast takeover.
     pub(crate) fn long_lock_delay(&self) -> Duration {
         self.lock_delay.max(LOCK_DELAY_MANAGED)
     }
 
-    /// Returns the lock-delay to show to operators: the configured value, or else the effective
-    /// default.
+    /// Returns the lock-delay to show to operators.
+    ///
+    /// If `lock-delay` is set, that is the configured value. Otherwise it is the short default of
+    /// the fast takeover, unless `lock_delay` has a default other than the usual 3 s, as in a
+    /// process with many groups.
     pub(crate) fn shown_lock_delay(&self) -> Duration {
         match self.chose_lock_delay || self.lock_delay == LOCK_DELAY_MANAGED {
             true => self.direct_lock_delay,
@@ -64,8 +70,9 @@ impl Session {
 }
 
 impl Config {
-    /// Returns whether this host relies on the kernel to remove a dead daemon's VIP. Without the
-    /// nftables fence, that needs the [long lock-delay](Session::long_lock_delay).
+    /// Returns whether this host relies on the kernel to remove the VIP if the daemon dies. The
+    /// kernel is slow to do that. So unless nftables blocks the VIP meanwhile, such a host must use
+    /// the [long lock-delay](Session::long_lock_delay).
     pub(crate) fn relies_on_kernel_lease(&self) -> bool {
         self.manage_vip
             && self.kernel_lease == KernelLease::Auto
@@ -82,12 +89,12 @@ impl Config {
     }
 }
 
-/// Reads the per-group options from the flags, which apply to all groups, and from the current
-/// group's file. `interval` is vip-manager's polling interval, or `None` if this daemon manages the
-/// VIP itself.
+/// Reads the current group's options from its config file, and from the flags, which apply to all
+/// groups. If vip-manager manages the VIP, `interval` is its polling interval. If this daemon does,
+/// `interval` is `None`.
 ///
-/// The returned group does not yet have its file, trigger key, trigger value or VIPs. It is `None`
-/// only if a problem was reported.
+/// The caller must still fill in the returned group's file name, trigger key, trigger value and
+/// VIPs. No group is returned only if a problem was reported.
 pub(super) fn resolve(
     reader: &mut Reader<'_>,
     interval: Option<Duration>,

@@ -4,8 +4,9 @@ use vip_core::election::lease::{LONGEST_DIRECT_LOCK_DELAY, MIN_HEARTBEATS};
 
 use super::{Config, Group, KernelLease};
 
-/// Why the configuration does not allow fast takeover, which needs a short lease on the VIP.
-/// Obstacles in the kernel or on other hosts are not covered here.
+/// Why the configuration rules out the fast takeover, in which a standby takes over on missed
+/// heartbeats without waiting for the leader's session to end. Obstacles in the kernel or on other
+/// hosts are not covered here.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ShortLeaseObstacle {
     NoKernelLease,
@@ -16,8 +17,9 @@ pub(crate) enum ShortLeaseObstacle {
 
 impl ShortLeaseObstacle {
     /// Returns the first setting that rules out the fast takeover for `group`, if any.
-    /// `pacing_allows` is `false` if the process runs too many groups to renew the short leases
-    /// that this takeover needs; see
+    ///
+    /// The fast takeover needs a short lease on the VIP, which the leader must renew often. Pass
+    /// `false` as `pacing_allows` if the process runs too many groups for that; see
     /// [`allows_short_lease`](vip_core::election::pacing::Pacing::allows_short_lease).
     pub(crate) fn of(config: &Config, group: &Group, pacing_allows: bool) -> Option<Self> {
         if config.kernel_lease == KernelLease::Off {

@@ -39,9 +39,11 @@ pub(super) fn resolve(reader: &mut Reader<'_>) {
     }
 }
 
-/// Sets `reader.store` and the source of the leader's name in Patroni mode. As in vip-manager,
-/// `dcs-type: patroni` uses the etcd settings to connect to Patroni's API, and settings for the
-/// unused store are ignored.
+/// Reads `dcs-type` in Patroni mode. It decides where the daemon learns who leads: from Consul,
+/// from etcd, or from Patroni's REST API.
+///
+/// As in vip-manager, the connection to Patroni's API is configured with the `etcd-*` settings, so
+/// `reader.store` is etcd in that case too. Settings for a store that is not used are ignored.
 pub(super) fn of_follower(reader: &mut Reader<'_>) {
     let written = reader.for_follower(DCS_TYPE.name);
     let written = written.unwrap_or_else(|| Written::default("etcd".to_owned()));

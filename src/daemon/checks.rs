@@ -150,19 +150,20 @@ impl ServerMemory {
     /// Returns the minimum pause before the next health check of the store's servers. Each check
     /// makes every server write to disk, so a slow store is checked less often.
     ///
-    /// A store without a quorum must not count as slow. It is recognised by `took`, the duration of
-    /// the last check: it lists its servers at once, and only the write times out, after half of
-    /// the check's timeout.
+    /// A store without a quorum also fails that write, but must not count as slow. It is recognised
+    /// by `took`, the duration of the last check. Such a store lists its servers at once, and the
+    /// write gives up after half of the check's timeout. So only a check that took clearly longer
+    /// indicates a slow store.
     fn min_pause(&mut self, health: Option<&StoreHealth>, took: Duration) -> Duration {
         if let Some(StoreHealth { servers, slow, .. }) = health {
             let is_fast =
                 |server: &Server| server.is_up != Some(false) && !slow.contains(&server.name);
             let works = !slow.is_empty() || took > TIMEOUT * 2 / 3;
             let is_slow = works && !servers.voters.iter().any(is_fast);
-            // Back off only after two slow checks in a row, since a single one may be due to a
-            // pause of this machine. Patroni mode also backs off at the first report of a slow
-            // disk. Election mode does not, because it needs a fresh disk result before it can
-            // report that a failover would work.
+            // Check less often only after two slow checks in a row, since a single one may be due
+            // to a pause of this machine. In Patroni mode, one report of a slow disk is enough. In
+            // election mode it is not, because the daemon needs an up-to-date check of the disks
+            // before it can report that a failover would work.
             let is_confirmed = self.was_slow || self.follows && !slow.is_empty();
             (self.was_slow, self.spares) = (is_slow, is_slow && is_confirmed);
         }
@@ -173,9 +174,9 @@ impl ServerMemory {
         }
     }
 
-    /// Filters the results of probing the connections between store servers. A failure is dropped
-    /// the first time it is seen, because this machine may just have paused. `confirmed` is the
-    /// previous return value.
+    /// Filters the results of testing the connections from this machine's store server to the other
+    /// servers. A failure is left out the first time that it is seen, because it may be due to a
+    /// pause of this machine. `confirmed` is this function's previous result.
     fn confirm(&mut self, mut links: Links, confirmed: &Links) -> Links {
         let last = std::mem::replace(&mut self.last_links, links.clone());
         links.retain(|name, link| {
@@ -215,8 +216,8 @@ fn signs_of_loss(registry: &StatusRegistry) -> Option<(Option<usize>, Option<Str
     Some((group.candidates, leader, group.status.problem.is_some()))
 }
 
-/// Returns the first group's status. One group is enough to detect a machine or network failure,
-/// because that affects all groups.
+/// Returns the first group's status, for noticing when a host fails or the leader changes. Watching
+/// one group is enough, because a machine or network failure affects all groups.
 pub(super) fn first_group(registry: &StatusRegistry) -> Option<watch::Receiver<Snapshot>> {
     registry.groups().borrow().present.first().cloned()
 }
@@ -338,9 +339,11 @@ pub(super) async fn of_host(
     let mut interval = WriteThrottle::default();
     let (mut stray_vips, mut manager) = (StrayVips::default(), VipManagerWatch::default());
     loop {
-        // Track how long each problem has lasted, so that repair advice can be delayed. Do so only
-        // if this host writes reports to the store. Otherwise it either has over 100 groups, where
-        // tracking is too slow, or is in Patroni mode, which has different problems.
+        // Track how long each problem has lasted, so that repair advice can be held back until a
+        // problem persists.
+        //
+        // Skip this if `store` is `None`, which happens in two cases. With over 100 groups,
+        // tracking would be too slow. And in Patroni mode, the problems are of different kinds.
         let lasting = store
             .is_some()
             .then(|| symptoms.persistent_codes(&verdicts(&registry), clock::now()));
@@ -432,9 +435,12 @@ async fn write_reports(registry: &StatusRegistry, store: &AdminClient, reports: 
     refusal.is_some()
 }
 
-/// Returns the problems of a host on which vip-manager manages the VIP: vip-manager is stopped or,
-/// if `checks_vip` is set, the VIP is not on this host. The verdict ignores a missing VIP unless
-/// this host leads.
+/// Returns this host's problems for a group whose VIP is managed by vip-manager. There are two:
+/// vip-manager is stopped, and the VIP is not on this host. The second is checked only if
+/// `checks_vip` is set.
+///
+/// A missing VIP is returned even on a standby, where it is normal. It is ignored later unless this
+/// host leads.
 fn of_vip_manager(group: &Group, is_stopped: bool, checks_vip: bool) -> Vec<Reason> {
     // A missing VIP counts as down only if vip-manager is stopped and the VIP is not routed by a
     // provider. Otherwise it may be on the host but invisible to us, as when this process has its

@@ -111,9 +111,10 @@ impl ProcessContext {
         snapshot_tx: &watch::Sender<Snapshot>,
     ) -> Result<GroupRuntime, Error> {
         let secret = match last {
-            // Load or create the secret that authenticates peers' datagrams. It is kept on disk
-            // only if this host extends leaders' leases, so that they still recognise it after a
-            // restart.
+            // Load or create the secret that signs the heartbeats to this host and its replies to
+            // them. Keep it on disk only if vouching is enabled, in which those replies let a
+            // leader keep the VIP. The leader can then still verify them after this daemon
+            // restarts.
             Some(_) if plan.options.machine.is_some() => {
                 let file = SecretFile::of(&self.directory, plan.group.name());
                 self.disk.run(move || file.get()).await.flatten()
@@ -216,12 +217,13 @@ impl ProcessContext {
         );
     }
 
-    /// Returns the plan to run the group with, and whether the previous process's session can be
-    /// adopted.
+    /// Returns the settings to run the group with, and whether it can adopt the session of the
+    /// previous daemon process.
     ///
-    /// The previous process may have used other default timings, because it had a different number
-    /// of groups or a different version. If nothing else differs, the plan keeps those timings.
-    /// Otherwise the session could not be adopted, and the VIP would move.
+    /// A session can be adopted only if its settings match. If it cannot, the VIP moves. But the
+    /// previous process may have used other default timeouts, because it had a different number of
+    /// groups or was another version. If that is the only difference, the group keeps the old
+    /// timeouts.
     fn resume(
         &self,
         plan: GroupPlan,

@@ -1,5 +1,5 @@
-//! Applier: serves the control socket, through which commands request a reload or fetch the active
-//! configuration files.
+//! Applier: serves the daemon's control socket. Commands such as `vip-elector reload` connect to it
+//! to request a reload, or to fetch the config files that the daemon has loaded.
 
 use std::io;
 use std::os::unix::ffi::OsStrExt;

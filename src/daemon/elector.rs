@@ -196,8 +196,9 @@ fn start_store_tasks(services: &mut Services, common: &ProcessContext, is_large:
     if is_large {
         tasks.spawn(threads::trim_heap());
     } else {
-        // A process with more than 100 groups does not register hosts, because that would double
-        // the number of keys that every host reads.
+        // Record each group's hosts in the store, so that a host that is switched off can be
+        // reported as missing. A process with more than 100 groups skips this, because it would
+        // double the number of keys that every host reads.
         tasks.spawn(enrol::run(board.clone(), store.admin()));
     }
     if common.config.manage_vip {

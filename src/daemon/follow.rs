@@ -178,9 +178,12 @@ impl ClusterWatch {
         )
     }
 
-    /// Takes over the group's VIPs that another program has added on this host, and starts a task
-    /// that keeps doing so. If this daemon does not add VIPs to interfaces, starts the task that
-    /// routes a Hetzner failover IP instead.
+    /// Starts the background task that brings the group's VIPs under this daemon's control.
+    ///
+    /// Normally, that means adopting VIPs that another program, such as vip-manager, has added on
+    /// this host. This is done once before returning, and the task keeps doing it. With a Hetzner
+    /// failover IP, the daemon adds no VIPs to interfaces, so the task has Hetzner route the IP to
+    /// the leader instead.
     async fn take_over(
         &self,
         services: &mut Services,

@@ -5,8 +5,12 @@ use core::time::Duration;
 use super::rules::Rule;
 use crate::election::lease::LeaseParams;
 
-/// The default lock-delay, chosen so that the VIP survives an etcd leader election. etcd may not
-/// answer for 1.9 s during one, and this value lets the VIP stay up for 2.3 s without an answer.
+/// The default lock-delay in Patroni mode. It is long enough for the VIP to stay up while etcd
+/// elects a raft leader, during which etcd may not respond for 1.9 s.
+///
+/// Each successful read of Patroni's leader key gives this host a lease of 3.9 s. Without nftables,
+/// the last 1.3 s are reserved for the kernel to remove the VIP, and the last read may be 0.25 s
+/// old when etcd stops responding. That leaves about 2.3 s.
 pub const LOCK_DELAY: Duration = Duration::from_secs(4);
 
 /// The shortest configurable lock-delay. Down to this value, the VIP's lifetime in the kernel
@@ -60,8 +64,10 @@ pub struct FollowerParams {
 }
 
 impl FollowerParams {
-    /// Returns the lease parameters for a host that cannot block the VIP with nftables. Such a host
-    /// relies on the kernel to expire the address within the configured lock-delay.
+    /// Returns the timing of this host's lease (the time for which it may keep the VIP), assuming
+    /// that nftables is unavailable. The lease lasts for the configured lock-delay, less a safety
+    /// margin. If the daemon dies, the kernel removes the VIP within that time, because the address
+    /// has a limited lifetime.
     pub const fn of_lease(&self) -> LeaseParams {
         LeaseParams::managed(self.lock_delay, self.lock_delay)
     }
@@ -70,10 +76,10 @@ impl FollowerParams {
         LeaseParams::managed(SHORT_LOCK_DELAY, SHORT_LOCK_DELAY).with_fence()
     }
 
-    /// Returns the lease parameters for the configured lock-delay.
+    /// Returns the timing of a lease that lasts for the configured lock-delay.
     ///
     /// `has_fence` means that nftables blocks the VIP's traffic the moment the lease ends. The host
-    /// can then use the whole lease, without leaving time for the kernel to expire the address.
+    /// can then use the whole lease, without reserving time for the kernel to expire the address.
     pub(super) const fn of_long_lease(&self, has_fence: bool) -> LeaseParams {
         match has_fence {
             true => self.of_lease().with_fence(),
@@ -81,20 +87,20 @@ impl FollowerParams {
         }
     }
 
-    /// Returns the timeout of a request that confirms this host as the leader.
+    /// Returns the usual timeout of a request to Patroni or its store.
     ///
-    /// The lease on the VIP counts from when the request was sent. After a slower response, too
-    /// little of it would be left to add the VIP, whose lifetime in the kernel is at least one
-    /// second.
+    /// A response may allow this host to keep the VIP, for a time (the lease) that counts from when
+    /// the request was sent. So the slower the response, the less of the lease is left. The timeout
+    /// leaves enough to add the VIP with the kernel's minimum address lifetime of one second.
     pub fn timeout(&self) -> Duration {
         self.longest_gap()
     }
 
     /// Returns the timeout of [`Action::Read`](super::Action::Read), which asks who the leader is.
     ///
-    /// Reading the store may take nearly a whole lease if nftables enforces the lease
-    /// (`has_fence`). The kernel's minimum address lifetime then no longer makes a late response
-    /// useless.
+    /// A read of the store gets a longer timeout if nftables can block the VIP when the lease ends
+    /// (`has_fence`). The host then needs no time in reserve for the kernel to expire the VIP, so
+    /// even a response that arrives late in the lease is useful.
     pub fn read_timeout(&self, has_fence: bool) -> Duration {
         match self.source == Source::Key && has_fence {
             true => self
@@ -105,9 +111,12 @@ impl FollowerParams {
         }
     }
 
-    /// Returns the maximum time between two reads of Patroni's leader. If two reads within this
-    /// time show the same result, the leader has not changed in between. After a longer gap, that
-    /// is not certain.
+    /// Returns how far apart two reads of Patroni's leader may be sent, and still count as
+    /// continuous observation.
+    ///
+    /// Two reads with the same result normally prove that no other host has led in between. But
+    /// restoring the store from a backup can bring an old result back. A restore takes at least 4
+    /// s, so it does not fit into this gap, which is at most 2 s.
     pub(super) fn longest_gap(&self) -> Duration {
         self.of_lease().longest_answer().min(Duration::from_secs(2))
     }
@@ -127,7 +136,8 @@ impl FollowerParams {
         })
     }
 
-    /// Returns how often to poll Patroni's API while this host is expected to become the leader.
+    /// Returns the short interval for polling this host's Patroni just after the store has named
+    /// this host as the leader. The VIP is not added until Patroni confirms that.
     pub(super) fn alert(&self) -> Duration {
         self.at_most(ALERT_INTERVAL)
     }

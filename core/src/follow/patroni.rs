@@ -6,7 +6,9 @@ use alloc::string::String;
 /// Which member leads, according to one read.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Seen {
-    /// This host leads. If two reads return the same `index`, no other host has led between them.
+    /// This host leads. `index` is the leader key's index in the store or, if Patroni's API was
+    /// read, identifies when PostgreSQL was started. It changes if another host leads between two
+    /// reads.
     Own { index: u64 },
     /// Another host leads. Its name is `None` if the read went to Patroni's API, which does not
     /// report it.
@@ -26,8 +28,8 @@ pub struct Answer {
     pub is_primary: bool,
     pub is_paused: bool,
     pub is_unlocked: bool,
-    /// Identifies the current run of the member's PostgreSQL, by its start time. It reveals a
-    /// demotion between two polls, because Patroni restarts a primary to demote it.
+    /// Identifies when the member's PostgreSQL was last started. Patroni restarts a primary to
+    /// demote it, so comparing this number reveals a demotion between two polls.
     pub run: u64,
 }
 
@@ -40,9 +42,9 @@ impl Answer {
         self.status == 503
     }
 
-    /// Returns whether the member still runs as a primary although it sees no leader key. Patroni
-    /// must then retake the key or demote it. Returns `false` in pause mode, where that is not
-    /// required.
+    /// Returns whether this Patroni member still runs PostgreSQL as a primary, although it sees no
+    /// leader key. Patroni must then either retake the key or demote PostgreSQL. A paused Patroni
+    /// need not do either, so the result is `false` in pause mode.
     pub(super) const fn is_primary_without_key(&self) -> bool {
         self.denies_leader() && self.is_primary && self.is_unlocked && !self.is_paused
     }

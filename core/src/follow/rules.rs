@@ -1,5 +1,5 @@
-//! Pure: lists the safety rules of Patroni mode. The simulation disables one at a time, to check
-//! that it detects the resulting bug.
+//! Pure: lists the safety rules that keep two hosts from having the VIP in Patroni mode. The
+//! simulation disables one rule at a time, to show that each is needed.
 
 /// A safety rule of the follower. Breaking one can give two hosts a lease at the same time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -15,10 +15,11 @@ use crate::election::time::Timestamp;
 pub(super) const READS: usize = 3;
 pub(super) const OTHERS: usize = 6;
 
-/// How many overdue requests may be in flight on top of a concurrency limit.
+/// How many overdue requests to the store may be in flight on top of a concurrency limit.
 ///
-/// A request is overdue once its caller has given up and retried. Its response is still used if it
-/// arrives. But it may never arrive, so the request must not block others.
+/// A request is overdue once a group has given up waiting for it and made the same call again. Its
+/// response is still used if it arrives. But it may never arrive, so the request must not block
+/// others.
 pub(super) const OVERDUE: usize = 8;
 
 /// A request in flight, with the calls that are waiting for its response.
@@ -39,8 +40,8 @@ pub(super) struct PendingRead {
 }
 
 impl Sharing {
-    /// Returns the next request to send, if any. Queued calls are combined into one request, so
-    /// first queue every call that is ready.
+    /// Returns the next request to send to the store, if any. One request combines several queued
+    /// calls, so queue every call that is ready before calling this.
     pub fn next_batch(&mut self) -> Option<Batch> {
         let in_flight = |kind: fn(&InFlight) -> bool| {
             self.in_flight.values().filter(|calls| kind(calls)).count()

@@ -27,7 +27,8 @@ const TRIES: u32 = 3;
 /// How long a failed attempt to detach is postponed, unless the group requests it again earlier.
 const PAUSE: Duration = Duration::from_secs(1);
 
-/// The timeout of each request that releases a stopped group's keys from a shared session.
+/// The timeout of each request that unlocks a stopped group's keys, when they are held by a session
+/// that other groups keep using.
 pub(super) const DETACH_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Debug, Default)]
@@ -46,13 +47,17 @@ pub(super) struct PendingDetaches {
 pub(super) struct Detach {
     group: LocalGroupId,
     session: SessionId,
-    /// The request to answer once `session` is confirmed not to hold the group's lock. `None` if
-    /// nobody is waiting, for example because the daemon started this cleanup by itself.
+    /// The group's call to destroy `session`, if one is waiting for this cleanup. It is answered
+    /// once the store has confirmed that the session does not hold the group's lock.
+    ///
+    /// `None` if no call is waiting, for example because the daemon noticed by itself that an old
+    /// session still holds the lock.
     waiting_call: Option<Ticket>,
     timeout: Duration,
     tries: u32,
-    /// Whether to delete this host's candidate key along with releasing the lock. Starts as `true`,
-    /// and is cleared for a retry if the store's ACL denies the write.
+    /// Whether the transaction that unlocks the group's key also deletes the key that advertises
+    /// this host as a candidate. Starts as `true`. If the store's ACL denies the transaction, it is
+    /// retried without that deletion.
     registered: bool,
 }
 
@@ -103,7 +108,7 @@ impl PendingDetaches {
         self.in_flight.len() + self.postponed.len()
     }
 
-    /// Returns the running attempt to release `group`'s keys from `session`, if any.
+    /// Returns the running attempt to make `session` give up `group`'s keys, if there is one.
     fn in_flight(&mut self, group: LocalGroupId, session: &SessionId) -> Option<&mut Detach> {
         if !self.is_detaching(group) {
             return None;
@@ -155,12 +160,12 @@ impl Sharing {
         self.step(detach, Call::Read);
     }
 
-    /// Releases the group's lock if its holder, `session`, is used only by other groups of this
+    /// Unlocks the group's key if its holder, `session`, is used only by other groups of this
     /// process. They keep renewing the session, so the lock would never expire. Call this whenever
     /// a session is seen holding the group's lock.
     ///
-    /// Such a lock may be left from the previous process, or from when the group had another
-    /// [`LocalGroupId`]. The store may also have applied an old request very late.
+    /// The group may have used that session in the previous process, or before it was restarted
+    /// with a new [`LocalGroupId`]. Or the store may have applied an old request very late.
     pub(super) fn detach_foreign(
         &mut self,
         group: LocalGroupId,
@@ -218,7 +223,8 @@ impl Sharing {
                     return;
                 };
                 if self.sessions.may_destroy(group, &session) {
-                    // No other group uses the session any more, so destroy it.
+                    // The group asked to destroy this session while other groups still used it.
+                    // They have since stopped using it, so it can be destroyed after all.
                     let class = self.classes.get(&group).copied();
                     let call = Call::DestroySession(session);
                     self.shared_calls
@@ -247,9 +253,10 @@ impl Sharing {
         }
     }
 
-    /// Queues the next store request for releasing a group's keys from a shared session.
+    /// Queues the next read or write for making a shared session give up a group's keys.
     ///
-    /// The request gets a new id, so that it still runs if the group cancels its original call.
+    /// This cleanup must finish even if the group cancels the call that started it. So the request
+    /// gets its own id, instead of sharing that call's id.
     fn step(&mut self, detach: Detach, call: Call) {
         let ticket = Ticket(self.number());
         match call == Call::Read {

@@ -57,7 +57,8 @@ impl PendingCalls {
         }
     }
 
-    /// Returns how many writes to its keys (`Call::Change`) the group has pending.
+    /// Returns how many of the group's writes to the store (`Call::Change`) are queued or in
+    /// flight.
     pub(super) fn changes_of(&self, group: LocalGroupId) -> usize {
         let own = self.of(group).filter_map(|ticket| self.get(ticket));
         own.filter(|pending| matches!(pending.call, Call::Change(_)))

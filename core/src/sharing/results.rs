@@ -7,9 +7,9 @@ use super::{SessionClass, Sharing, Ticket};
 use crate::election::call::{Answer, Call, Change, Failure, FailureKind};
 use crate::election::time::Timestamp;
 
-/// How long to cache the error when a missing or critical health check prevents session creation.
-/// Without the cache, every group that lacks a session would send its own failing request once a
-/// second.
+/// How long to cache the error when a missing or critical health check prevents the creation of a
+/// session. Without the cache, every group that lacks a session would send its own failing request
+/// once a second.
 const REFUSAL_LASTS: Duration = Duration::from_millis(500);
 
 impl Sharing {
@@ -20,8 +20,8 @@ impl Sharing {
         (now.since(*at) < REFUSAL_LASTS).then(|| failure.clone())
     }
 
-    /// Handles the store's response to a read or write: updates what is known about the sessions,
-    /// and passes the result to the caller.
+    /// Handles the store's response to a group's read or write. Updates what is known about the
+    /// sessions, and passes the response on to the group that is waiting for it.
     pub(super) fn completed(
         &mut self,
         now: Timestamp,
@@ -56,9 +56,10 @@ impl Sharing {
                 Err(failure),
             ) if failure.kind == FailureKind::Held => {
                 self.sessions.all_may_live();
-                // This host's candidate key is locked by another session. Only this host writes
-                // that key, so the holder may be an old session of ours that other groups keep
-                // alive. If there is one, release this group's keys from it.
+                // Writing the key that advertises this host as a candidate failed, because another
+                // session has locked that key. Only this host writes it, so the holder may be a
+                // session that this group used earlier and other groups keep alive. If there is
+                // such a session, make it give up this group's keys.
                 if let Some(session) = self.sessions.others(group) {
                     self.detach(group, session, None, timeout);
                 }
@@ -105,9 +106,10 @@ impl Sharing {
                 if let Some(class) = class.filter(|_| failure.kind.is_about_check()) {
                     self.refusals.insert(class, (now, failure.clone()));
                 }
-                // Consul refused the session because a health check does not exist. That may be the
-                // daemon's own liveness check, so have it registered again. The agent can lose it
-                // by restarting, or by deregistering our service as dead while we had no session.
+                // If Consul refused the session because a check does not exist, that may be the
+                // daemon's own liveness check, so have it registered again. The Consul agent loses
+                // it when it restarts, or when it deregisters our service as dead while we have no
+                // session.
                 if let FailureKind::CheckMissing | FailureKind::CheckRemoved = failure.kind
                     && let Some(service) = service
                 {
@@ -137,8 +139,9 @@ impl Sharing {
                 if let (Some(service), Ok(_)) = (service, result) {
                     service.record_registration(*leads);
                 }
-                // Session creation may have failed only because the daemon's liveness check was not
-                // registered. Drop the cached error, so that the next attempt reaches the store.
+                // An earlier attempt to create a session may have failed only because the daemon's
+                // liveness check was not registered yet. Drop the cached error, so that the next
+                // attempt reaches the store.
                 if let Some(class) = class {
                     self.refusals.remove(&class);
                 }

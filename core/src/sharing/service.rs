@@ -8,17 +8,19 @@ use super::LocalGroupId;
 use crate::election::call::{Answer, Call, Failure, FailureKind};
 use crate::election::time::Timestamp;
 
-/// Several groups share one Consul TTL check. After one group has refreshed it, the others skip
-/// their own refresh for `1 / FRESH` of the refresh interval.
+/// Limits redundant refreshes of the Consul TTL check that several groups share. A group skips its
+/// refresh if the last one is younger than the refresh interval divided by this number.
 ///
-/// With a lock-delay below 2.5 s, the interval is 0.4 s, so skipping can delay a refresh by 50 ms.
-/// That is safe, because even with the shortest TTL a refresh may be 70 ms late.
+/// Skipping can delay a refresh by that long. For example, a lock-delay below 2.5 s gives an
+/// interval of 0.4 s, and so a delay of up to 50 ms. That is safe, because even the shortest TTL
+/// tolerates a delay of 70 ms.
 const FRESH: u32 = 8;
 
-/// Replaces `FRESH` if the shared TTL check is refreshed only every `SLOW_REFRESH_INTERVAL` or less
-/// often. One group's refresh then serves the others for half of the interval. That is acceptable
-/// because such long intervals are used only where safety does not depend on when the check
-/// expires.
+/// Replaces `FRESH` if the shared TTL check's refresh interval is `SLOW_REFRESH_INTERVAL` or
+/// longer. One group's refresh then serves the others for half of the interval.
+///
+/// The longer delay is safe. The interval is only that long if protection from split brain does not
+/// depend on when the check expires.
 const FRESH_IF_SLOW: u32 = 2;
 const SLOW_REFRESH_INTERVAL: Duration = Duration::from_millis(800);
 
@@ -45,8 +47,11 @@ impl Service {
         self.pending_update()
     }
 
-    /// Records whether this host leads the group, provided that this needs no update of the service
-    /// in Consul. Returns `false`, and records nothing, if the service must be registered again.
+    /// Returns whether the daemon's service in Consul is already registered correctly, given that
+    /// this host leads `group` or not (`leads`). The registration only says whether the host leads
+    /// any group at all, so many changes do not affect it.
+    ///
+    /// `leads` is recorded only if the result is `true`.
     pub(super) fn has_registered(&mut self, group: LocalGroupId, leads: bool) -> bool {
         let others = self.leaders.len() > usize::from(self.leaders.contains(&group));
         let is_known = self.registered_leads == Some(leads || others);

@@ -12,18 +12,18 @@ use crate::election::call::{Answer, Failure, FailureKind};
 use crate::election::session::SessionId;
 use crate::election::time::Timestamp;
 
-/// After a session is renewed, further renewals within this time succeed without a request to the
-/// store. That is safe because sessions are renewed long before their TTL ends. If half of the
-/// renewal's timeout is shorter, that applies instead.
+/// After a session is renewed, further renewals of it within this time succeed without a request to
+/// the store. That is safe because sessions are renewed long before their TTL ends. The time is
+/// capped at half of the renewal's timeout. With several sessions, `renewed` may triple it.
 const FRESH: Duration = Duration::from_secs(1);
 
-/// How long a session's renewals may be skipped, while other sessions with the same settings are
-/// being renewed successfully. The shortest session TTL is 10 s, so this still gives three renewals
-/// per TTL.
+/// The longest time for which a session's renewals are skipped because other sessions with the same
+/// settings are being renewed successfully. The shortest session TTL is 10 s, so each session is
+/// still renewed three times per TTL.
 ///
-/// Groups ask for renewals more often than that, but only to check that the store responds, and
-/// renewing any one session shows that. Skipping matters because each handover may leave the
-/// process with one more session, which would otherwise add its own stream of requests.
+/// Groups request renewals more often than that, but only to check that the store responds, and
+/// renewing any one session shows that. Each handover may leave the process with one more session,
+/// so without this skipping, the number of requests would keep growing.
 const FRESH_AMONG_OTHERS: Duration = Duration::from_secs(3);
 
 /// How many destroyed sessions are remembered, so that they need not be destroyed again.
@@ -34,10 +34,12 @@ const ENDED: usize = 64;
 /// the memory use.
 const MAX_BARRED: usize = 10_000;
 
-/// Determines when a session counts as full, so that other sessions are preferred for further
-/// groups. It is full once `1 / FILLED_BY_ONE_IN` of the groups that could share it have ever used
-/// it. Former users are counted so that groups that come and go do not keep many small sessions
-/// alive.
+/// Decides when a shared session is full, so that further groups are preferably given another one.
+/// With the value 4, a session is full once a quarter of the groups that could share it have used
+/// it.
+///
+/// Groups that have stopped using the session still count. Otherwise, groups that come and go would
+/// keep many small sessions alive.
 const FILLED_BY_ONE_IN: usize = 4;
 
 #[derive(Debug, Default)]
@@ -49,8 +51,8 @@ pub(super) struct SessionPool {
     /// the session or sent a release with it.
     spent: BTreeSet<(LocalGroupId, SessionId)>,
     /// Records which groups have released or handed over their lock, and with which session. That
-    /// session holds none of the group's keys, so the group can stop using it without a cleanup
-    /// request.
+    /// session no longer holds any key of the group, so the group can stop using it without a
+    /// cleanup request.
     cleanly_left: BTreeSet<(LocalGroupId, SessionId)>,
     made: u64,
     /// The most recent sessions whose destruction the store has confirmed. Only a restore of the
@@ -61,18 +63,20 @@ pub(super) struct SessionPool {
 #[derive(Debug)]
 struct SharedSession {
     class: SessionClass,
-    /// Whether the session is bound to the daemon's liveness check, or `None` if this process did
-    /// not create the session.
+    /// Whether the session ends when the daemon's liveness check fails. `None` if this process does
+    /// not know, because it inherited the session or looked it up instead of creating it.
     ///
-    /// With `None`, no further group may join the session. The previous process may still have a
-    /// release in flight, which could unlock a lock that the joining group acquires.
+    /// A session with `None` is never handed out to a group that asks for a new one. The previous
+    /// process may have sent a release of that group's lock with this session, and the store could
+    /// still apply it.
     liveness: Option<bool>,
     /// The groups that still use this session.
     users: BTreeSet<LocalGroupId>,
     /// How many groups have ever used this session.
     joined: usize,
-    /// The stopped groups that must never be given this session again. They are identified by their
-    /// lock key (the trigger key), because a restarted group gets a new [`LocalGroupId`].
+    /// The stopped groups that used this session, and must never be given it again. They are
+    /// identified by their lock's key (the trigger key), because a restarted group gets a new
+    /// [`LocalGroupId`].
     barred: BTreeSet<Arc<str>>,
     /// A sequence number that is higher for newer sessions.
     number: u64,
@@ -93,8 +97,9 @@ impl SessionPool {
         self.keys.insert(group, key.into());
     }
 
-    /// Records that these groups use a session. `liveness` says whether the session is bound to the
-    /// daemon's Consul health check. It is `None` unless this process has just created the session.
+    /// Records that `groups` use `session`. If this process has just created the session,
+    /// `liveness` says whether the session ends when the daemon's liveness check fails. Otherwise
+    /// that is unknown, and `liveness` is `None`.
     pub(super) fn join(
         &mut self,
         session: &SessionId,
@@ -168,9 +173,9 @@ impl SessionPool {
         shared.gone
     }
 
-    /// Returns whether only this group can have sent requests for its lock with `session`. If not,
-    /// a previous process or an earlier group with the same trigger key may still have some in
-    /// flight.
+    /// Returns whether every request that used `session` for this group's lock came from the
+    /// running group itself. If not, the previous process or an earlier group with the same trigger
+    /// key may have sent requests that are still in flight.
     pub(super) fn knows_all_calls(&self, group: LocalGroupId, session: &SessionId) -> bool {
         let known = self.sessions.get(session).zip(self.keys.get(&group));
         known.is_some_and(|(shared, key)| shared.liveness.is_some() && !shared.barred.contains(key))
@@ -240,11 +245,11 @@ impl SessionPool {
             |one: &SharedSession, time| one.renewed_at.is_some_and(|at| now.since(at) < time);
         let sessions = self.sessions.values();
         let mut class = sessions.filter(|one| one.class == shared.class && !one.gone);
-        // Let the sessions take turns at sending real renewals. Most renewals only check that the
-        // store responds, so a recent success on any session can answer them. The session that was
-        // renewed longest ago should send the next request. It therefore reuses a success for only
-        // a short time, while the others reuse it three times as long, which outlasts the interval
-        // between renewals.
+        // Most renewals only check that the store responds, so they can be skipped if any session
+        // was renewed recently. But each session must still be renewed before its TTL ends, so the
+        // sessions take turns. For the session that has waited longest, "recently" means a short
+        // time, so it sends the next request. For the others it means three times as long, which is
+        // more than the interval between renewals.
         let sort_key = |one: &SharedSession| (one.renewed_at, one.number);
         let is_next = class.clone().all(|one| sort_key(one) >= sort_key(shared));
         let fresh = FRESH.min(timeout / 2) * if is_next { 1 } else { 3 };
@@ -264,7 +269,7 @@ impl SessionPool {
             shared.gone = true;
         }
         // Whatever ended this session may have ended the others too. Forget when they were last
-        // renewed, so that their next renewal really asks the store.
+        // renewed, so that their next renewal is sent to the store instead of being skipped.
         for shared in self.sessions.values_mut() {
             shared.renewed_at = None;
         }
@@ -279,15 +284,15 @@ impl SessionPool {
         }
     }
 
-    /// Marks a session as alive, because it was seen holding a lock. Even a destroyed session can
-    /// come back, if the store is restored from a snapshot.
+    /// Removes `session` from the list of destroyed sessions, because it was seen holding a lock. A
+    /// destroyed session can come back if the store is restored from a snapshot.
     pub(super) fn lives(&mut self, session: &SessionId) {
         self.ended.retain(|ended| ended != session);
     }
 
-    /// Forgets which sessions were destroyed, because restoring the store from a snapshot may have
-    /// revived any of them. Called when a key of this host turns out to be locked, and the store
-    /// does not say by which session.
+    /// Forgets which sessions were destroyed, because a restore of the store from a snapshot may
+    /// have revived any of them. Called when this host's candidate key turns out to be locked by
+    /// another session, and the store does not say by which.
     pub(super) fn all_may_live(&mut self) {
         self.ended.clear();
     }
@@ -297,7 +302,8 @@ impl SessionPool {
     }
 
     /// Removes a stopped group, and returns those of its sessions that other groups keep alive. The
-    /// caller must release the group's keys from them. Its other sessions expire by themselves.
+    /// caller must make these sessions give up the group's keys. A session that no other group uses
+    /// expires by itself.
     pub(super) fn depart(&mut self, group: LocalGroupId) -> Vec<SessionId> {
         let key = self.keys.remove(&group);
         let mut kept = Vec::new();

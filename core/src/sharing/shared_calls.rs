@@ -1,7 +1,8 @@
 //! Pure: deduplicates store calls, so that groups which need the same response share one request.
 //!
-//! A call may join a request that was sent earlier, and so get a slightly stale response. That is
-//! safe because these responses never decide how long a host may keep the VIP.
+//! A call may join a request that is already in flight, and so get a response that is slightly
+//! older than the call. That is safe because these responses never decide how long a host may keep
+//! the VIP.
 
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec;
@@ -117,10 +118,10 @@ impl SharedCalls {
         }
     }
 
-    /// Returns how many calls count towards the concurrency limit.
+    /// Returns how many calls in flight count towards the concurrency limit.
     ///
-    /// Up to `spared` overdue calls are not counted, because they may never complete. A call is
-    /// overdue once its caller has given up and retried.
+    /// A call is overdue once a group has given up waiting for it and made the same call again. It
+    /// may never complete, so up to `spared` overdue calls are not counted.
     pub(super) fn in_flight(&self, spared: usize) -> usize {
         let overdue = self.in_flight.values().filter(|one| one.overdue).count();
         self.in_flight.len() - overdue.min(spared)

@@ -23,8 +23,9 @@ use crate::election::session::SessionId;
 
 #[derive(Debug, Default)]
 pub(super) struct Withdrawals {
-    /// Each attempt to acquire a lock names the index at which it expects the key to be. This is
-    /// the highest such index that each group has sent.
+    /// An attempt to acquire a lock succeeds only if the key still has the index that the attempt
+    /// names. This is the highest index that each group has named. Once the key's index is higher,
+    /// none of the group's attempts in flight can succeed.
     acquired_at: BTreeMap<LocalGroupId, u64>,
     /// The groups whose latest write to the store has deleted the key that advertises this host as
     /// a candidate.
@@ -34,15 +35,16 @@ pub(super) struct Withdrawals {
 #[derive(Debug)]
 struct Withdrawal {
     session: SessionId,
-    /// The newest request id at the time when the deletion of this host's candidate key was
-    /// confirmed. Only a read with a higher id is certain to see the deletion.
+    /// The newest request id at the moment when the store confirmed the deletion of this host's
+    /// candidate key. Ids increase, so a read with a higher id was requested later, and is certain
+    /// to see the deletion.
     after: Ticket,
     is_confirmed: bool,
 }
 
 impl Withdrawals {
-    /// Call this before a group writes to the store. The write may lock a key, so the group's
-    /// session can no longer be assumed to hold none of its keys.
+    /// Records that a group is about to write to the store. The write may lock one of the group's
+    /// keys, so the group's session can no longer be assumed to hold none of them.
     pub(super) fn changing(&mut self, group: LocalGroupId, change: &Change) {
         self.withdrawn.remove(&group);
         if let Change::Acquire { index, .. } = change {
@@ -51,8 +53,9 @@ impl Withdrawals {
         }
     }
 
-    /// Records that the store has deleted this host's candidate key, so that no leader can hand the
-    /// group's lock to `session` any more.
+    /// Records that the store has deleted the key that advertises this host as a candidate. No
+    /// leader can hand the group's lock to `session` any more. A later read must still show that
+    /// the session does not hold the lock, and cannot acquire it.
     ///
     /// Call this only for a session that this process created. Otherwise, an earlier process may
     /// still have a request in flight that acquires the lock.

@@ -85,9 +85,12 @@ impl Schedule {
     }
 }
 
-/// Returns whether an announcement, sent `pause` after the previous one, is a routine gratuitous
-/// ARP that may be queued behind those of other VIPs. Announcements that are configured to be more
-/// frequent than the default are never delayed.
+/// Returns whether an announcement of the VIP is just a periodic reminder, which may be queued
+/// behind those of other VIPs. That is the case for an IPv4 VIP whose previous announcement was
+/// about a minute ago or longer (`pause`).
+///
+/// A minute is the default interval. If the operator has configured a shorter one, announcements
+/// are never delayed.
 pub fn is_routine(address: IpAddr, pause: Duration) -> bool {
     // Allow some slack, because the schedule and the caller read the clock at different moments.
     let pause = pause + Duration::from_millis(500);

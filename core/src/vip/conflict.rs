@@ -16,8 +16,8 @@ use crate::election::time::Timestamp;
 /// The minimum time between two announcements that defend the VIP (RFC 5227 section 1.1).
 const DEFEND_INTERVAL: Duration = Duration::from_secs(10);
 
-/// The time after adding the VIP during which this host ignores other machines' ARP or NDP claims
-/// to it. Such early frames may be delayed ones from the previous leader. They need no reaction,
+/// For this long after adding the VIP, this host ignores ARP or NDP frames in which another machine
+/// claims the VIP. They may be delayed frames from the previous leader. They also need no reaction,
 /// because this host is still sending its initial burst of announcements.
 const GRACE: Duration = Duration::from_secs(1);
 
@@ -71,9 +71,9 @@ impl AddressDefence {
     pub fn record_claim(&mut self, now: Timestamp, is_answer: bool) -> Verdict {
         self.last_seen = Some(now);
         self.missed = (is_answer || self.missed.is_some()).then_some(0);
-        // If the other machine claimed the VIP unasked, the neighbours' ARP caches may now point to
-        // it, so this host must announce the VIP again. That is unnecessary if the machine only
-        // replied to our probe, because no other host receives that reply.
+        // An unsolicited claim may have redirected the neighbours' ARP caches to the other machine,
+        // so this host must announce the VIP again. A reply to our probe needs no announcement,
+        // because only this host receives it.
         self.owes_defence |= !is_answer;
         if now.since(self.since) < GRACE
             || is_answer && !try_rate_limit(&mut self.reply_logged_at, now)
@@ -107,9 +107,11 @@ impl AddressDefence {
         announces
     }
 
-    /// Returns whether the machine that also had the VIP is gone. It counts as gone once it has
-    /// missed several probes in a row, and has been silent for 10 s. Conflicting replies are logged
-    /// at most once in 10 s, so this minimum ensures that a new conflict is logged at once.
+    /// Returns whether the other machine that had the VIP is gone: it has missed several probes in
+    /// a row, and has been silent for 10 s.
+    ///
+    /// The 10 s match the rate limit for logging conflicting replies. So if a new conflict starts
+    /// after this one has ended, its first reply is logged at once.
     ///
     /// Returns `false` for a machine that has never replied to a probe, because a switch may be
     /// dropping the probes.

@@ -13,8 +13,8 @@ use core::net::IpAddr;
 
 use crate::election::status::Occupant;
 
-/// The maximum number of probes per lock-delay for a VIP that another machine is using. The leader
-/// adds that VIP after `REPEATS + 1` unanswered probes in a row.
+/// How many times per lock-delay, at most, the leader probes a VIP that it has not added because
+/// another machine has it. The leader adds that VIP after `REPEATS + 1` unanswered probes in a row.
 pub const REPEATS: u32 = 4;
 
 /// The result of probing one VIP.
@@ -73,9 +73,9 @@ impl Duplicates {
         let all_answer = replies.iter().all(|(_, reply)| *reply != Reply::Silence);
         let found = holders(replies, counts_unknown_hosts && all_answer).next();
         if self.has_probed() {
-            // This probe started on a standby, but the host has since become the leader. Record the
-            // conflicts that it found, but clear none: the leader might then add a VIP that is in
-            // use.
+            // This host became the leader while its probe was still running, so the result may be
+            // outdated. Record the conflicts that the probe found, but keep all known ones too.
+            // Otherwise the leader might add a VIP that is in use.
             self.remember(replies);
         } else if found.is_some() || are_all_held(replies) {
             // The replying machine delays the takeover of the whole group, or has all of its VIPs.
@@ -96,11 +96,12 @@ impl Duplicates {
                 *silences += 1;
             }
         }
-        // Record the VIPs that other machines have, so that the leader does not add them. There is
-        // one exception: every probed VIP is in use, and no conflict was known before. The leader
-        // would then add no VIP at all, so an unknown machine could block the whole failover. A
-        // leader with a single VIP adds it despite such a machine, and this case is treated the
-        // same.
+        // Record the VIPs that other machines have, so that the leader does not add them.
+        //
+        // Skip this if every probed VIP is in use and no conflict was known before. The leader
+        // would then add no VIP at all, so an unknown machine could block the whole failover. The
+        // leader adds the VIPs despite the conflict instead, as it does in a group with a single
+        // VIP.
         if !self.taken.is_empty() || !are_all_held(replies) {
             self.remember(replies);
         }
@@ -115,7 +116,8 @@ impl Duplicates {
         });
     }
 
-    /// On a standby, replaces the known address conflicts with those that the leader reports.
+    /// On a standby, replaces the known address conflicts with those that the leader reports. Each
+    /// is a VIP and the MAC address of another machine that also uses it.
     pub(crate) fn follow_leader(&mut self, reported: &[(IpAddr, [u8; 6])]) {
         if !self.has_probed() {
             let taken = reported
@@ -147,9 +149,12 @@ impl Duplicates {
         self.withheld.is_some()
     }
 
-    /// If this leader must not add the VIP `address`, returns the conflicting machine. A VIP that
-    /// has not been probed yet is also held back while a machine has another of the group's VIPs;
-    /// that machine is then returned.
+    /// Returns the other machine because of which this leader must not add the VIP `address`, if
+    /// there is one.
+    ///
+    /// Usually that machine has `address` itself. But once any conflict is known, the leader also
+    /// holds back the VIPs that it has not probed yet. For those, the result is a machine that has
+    /// a different VIP of the group.
     pub(crate) fn withholds(&self, address: IpAddr) -> Option<Occupant> {
         self.withheld.as_ref()?.get(&address)?;
         let taken = self.taken.get(&address).or(self.taken.values().next());

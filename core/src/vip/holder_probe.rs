@@ -24,9 +24,11 @@ pub const MAX_ADDRESSES: usize = 8;
 /// The maximum number of machines whose replies to one probe are recorded.
 pub const MAX_MACHINES: usize = 256;
 
-/// For how many rounds a probe may try to confirm a ping reply with ARP or NDP. A machine counts as
-/// having the VIP only after that confirmation. One round is not enough, because a frame may be
-/// lost or the VIP may be moving between hosts.
+/// The last round in which a probe tries to confirm a ping reply by ARP or NDP. A machine counts as
+/// having the VIP only after that confirmation.
+///
+/// Round 1 only pings, so this allows two attempts. One is not enough, because a frame may be lost
+/// or the VIP may be moving between hosts.
 const LAST_CHANCE: u32 = 3;
 
 type Mac = [u8; 6];
@@ -36,13 +38,13 @@ type Mac = [u8; 6];
 pub enum ReplyKind {
     /// A ping of the VIP.
     Ping,
-    /// An ARP or NDP request for the VIP.
+    /// An ARP or NDP request in which this host asks who has the VIP.
     Claim,
     /// A ping of a known host's own address.
     AsHost,
 }
 
-/// A probe pings each VIP in several rounds. This says what else to send for one VIP in one round.
+/// What to send for one VIP in one round of probing, besides the ping that every round sends.
 #[derive(Clone, Copy, Debug)]
 pub struct RoundRequests {
     /// Whether to send an ARP or NDP request for the VIP.
@@ -60,9 +62,9 @@ pub struct HolderProbe {
     last: Option<Occupant>,
     rounds: u32,
     is_over: bool,
-    /// Whether this probe ended early because of the rate limit. That happens if the machine that
-    /// answered for the VIP last time answers again, and it is too soon to check again which
-    /// machine it is. The machine is then assumed to be a host of the group that still has the VIP.
+    /// Whether this probe ended early, without checking which machine answered the ping. That
+    /// happens if the machine from the previous probe answers again, and a rate limit forbids
+    /// another check. The machine is then assumed to be a host of the group that still has the VIP.
     is_held_back: bool,
 }
 
@@ -96,8 +98,12 @@ impl HolderProbe {
         }
     }
 
-    /// Returns the next round's requests for each VIP, or `None` when the probe is finished.
-    /// `may_recheck` returns whether the rate limit allows checking an already known machine again.
+    /// Starts the next round of probing, and returns what to send for each VIP besides a ping.
+    /// Returns `None` when the probe is finished.
+    ///
+    /// If the machine that the previous probe found answers the first ping, `may_recheck` is
+    /// called. It applies a rate limit: if it returns `false`, the probe ends and reports that
+    /// machine again.
     pub fn next_round(&mut self, may_recheck: impl FnOnce() -> bool) -> Option<Vec<RoundRequests>> {
         self.rounds += 1;
         self.is_held_back |= self.rounds == 2 && self.has_last_replied() && !may_recheck();

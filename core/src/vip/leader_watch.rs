@@ -16,8 +16,8 @@ use crate::election::peer::{Neighbours, Reachability};
 use crate::election::session::SessionId;
 use crate::election::time::Timestamp;
 
-/// Who answered a probe of a VIP. The greater the variant, the more surely the reply shows that the
-/// leader is reachable.
+/// Who answered a standby's probe of the leader's VIP. The variants are ordered: the later the
+/// variant, the more surely the reply shows that the leader is reachable.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Answerer {
     /// No machine has answered.
@@ -72,20 +72,20 @@ pub struct LeaderWatch {
     finding: Option<(SessionId, Option<Reachability>)>,
     is_isolated: bool,
     is_missed: bool,
-    /// Whether the first VIP that the leader serves has ever answered this host. On some networks
-    /// the hosts cannot reach each other at all.
+    /// Whether this host has ever had a reply when probing the leader's first VIP (in configuration
+    /// order, skipping VIPs that the leader has not added). If not, silence is no sign of a fault,
+    /// because on some networks the hosts cannot reach each other at all.
     has_answered: bool,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
 struct Record {
     count: AnswerCount,
-    /// The most convincing sender of an ARP or NDP reply for this VIP since the current leader took
-    /// over. A later reply counts only if its sender is at least as convincing.
+    /// Who has replied to ARP or NDP for this VIP under the current leader: the leader itself, only
+    /// other machines, or nobody.
     ///
-    /// So on a network where only an ARP proxy ever replies, the proxy's replies show that the VIP
-    /// is reachable. But once the leader itself has replied, a reply from only the proxy counts as
-    /// a miss.
+    /// Once the leader itself has replied, replies from other machines no longer show that the VIP
+    /// is reachable. Until then they do, because on some networks only an ARP proxy ever replies.
     best: Answerer,
     /// Whether the VIP is silent and no other machine on the network answers either, so that this
     /// host may be the one that is cut off. The VIP is then probed only once per round.
@@ -115,8 +115,8 @@ impl LeaderWatch {
         self.is_followed = leader.is_some();
     }
 
-    /// Discards the results of probing the leader's VIPs, if that leader's session id is `name`.
-    /// Returns whether it was.
+    /// Discards the results of probing the leader's VIPs, if they are for the leader with the
+    /// session id `name`. Returns `true` if they were discarded.
     pub fn forget(&mut self, name: &str) -> bool {
         let is_forgotten = self.leader.take_if(|last| last.as_str() == name).is_some();
         self.finding.take_if(|_| is_forgotten);
@@ -160,11 +160,13 @@ impl LeaderWatch {
         self.records[number].count.is_in_doubt()
     }
 
-    /// Returns whether the caller must first probe the other machines on the network, and pass that
-    /// result to [`record`](Self::record) together with `probed`.
+    /// Returns whether the VIP's failure to answer `probed` calls for a check of this host's own
+    /// network connection. If so, the caller must probe the other machines on the network, and pass
+    /// both results to [`record`](Self::record).
     ///
-    /// This is needed after certain unanswered probes of the VIP. If other machines do answer, the
-    /// fault is the leader's. If they do not, this host may be cut off.
+    /// If other machines answer, the fault is the leader's. If they do not, this host may be cut
+    /// off. The check is needed when the leader's first VIP unexpectedly misses a probe, and when a
+    /// VIP has missed enough probes to count as unreachable.
     pub fn needs_neighbours(&self, probed: &ProbeRecord) -> bool {
         self.leader() == Some(&probed.leader)
             && (self.may_be_cut_off(probed) || self.is_surprise(probed))
@@ -189,9 +191,9 @@ impl LeaderWatch {
             self.answer(probed)
         };
         let record = &mut self.records[probed.number];
-        // Blame the leader's network port only if the VIP was already considered unreachable, and
-        // this further probe has failed too. The extra probe is needed because the earlier ones may
-        // have been lost at this host's own port, which may only just have come back.
+        // Blame the leader's network connection only if the VIP was already considered unreachable
+        // before this probe, and has missed this one too. The earlier probes alone prove nothing:
+        // this host's own connection may have been down, and may only just have come back.
         let stays_silent = matches!(record.count.verdict(), Some(Reachability::SilentSince(_)))
             && match found {
                 Ok(proxy) => proxy < record.best,
@@ -221,8 +223,8 @@ impl LeaderWatch {
             self.is_missed = is_surprise && still_answers && has_others || stays_silent;
             self.has_answered |= found.is_ok();
             // Decide again whether this host is cut off from the network. While only a few probes
-            // in a row have gone unanswered, keep the previous conclusion, because they prove
-            // nothing yet.
+            // in a row have gone unanswered, keep the previous conclusion, because so few prove
+            // nothing.
             if found != Err(Outcome::Missed) || may_be_cut_off {
                 self.is_isolated = may_be_cut_off && self.shows_dead_port(neighbours);
             }
@@ -231,13 +233,13 @@ impl LeaderWatch {
         let verdict = AnswerCount::verdict_of(&counts).filter(|_| !counts.is_empty());
         let before = self.finding.replace((probed.leader.clone(), verdict));
         // Notify the election of a change, and repeat the notification every round while a problem
-        // lasts. The election may have ignored an earlier one: without heartbeats from the leader,
-        // it discards reports that this host is cut off.
+        // lasts. The election may have ignored an earlier one: while it gets no heartbeats from the
+        // leader, it discards reports that this host is cut off.
         before != self.finding || is_first && (had_problem || self.is_isolated || self.is_missed)
     }
 
-    /// Returns whether the VIP should be probed again soon, because its reachability may be
-    /// changing. An example is an unanswered probe after a series of replies.
+    /// Returns whether to probe the VIP again soon, because the last probe contradicts what was
+    /// known. For example, a VIP that was reachable has just missed a probe.
     pub fn needs_another_probe(&self, probed: &ProbeRecord) -> bool {
         self.leader() == Some(&probed.leader) && self.records[probed.number].count.is_changing()
     }
@@ -260,9 +262,11 @@ impl LeaderWatch {
         self.is_missed
     }
 
-    /// Returns which kind of machine has recently answered for the leader's VIPs: a host of the
-    /// group, an unknown machine, or none. If the VIPs differ, returns the least convincing of
-    /// these.
+    /// Returns who has recently answered for the leader's VIPs: a host of the group, an unknown
+    /// machine, or nobody.
+    ///
+    /// With several VIPs, the worst result counts. For example, if a host answers for one VIP and
+    /// nobody for another, the result is nobody.
     pub fn answerer(&self, now: Timestamp) -> Answerer {
         let of = |record: &Record| match (record.count.verdict(), record.last) {
             (Some(Reachability::Answers), Some((by, until))) if now < until => by,
@@ -311,11 +315,13 @@ impl LeaderWatch {
             && self.records[probed.number].count.verdict() == Some(Reachability::Answers)
     }
 
-    /// Returns whether this host's own port must be dead, given that the VIP is silent and how the
-    /// other machines on the network have responded.
+    /// Returns whether this host's own network connection is to blame for a VIP that does not
+    /// answer. `neighbours` is the result of probing the other machines on the network.
     ///
-    /// If this host and the leader know no third machine, either of them may have the dead port.
-    /// This host is then blamed only if the leader reports that it reaches some machine.
+    /// If none of them answers either, this host is to blame, unless the leader reports that it
+    /// reaches no machine. If this host knows no third machine to probe, either host may be the one
+    /// that is cut off. This host is then blamed only if the leader reports that it reaches some
+    /// machine.
     fn shows_dead_port(&self, neighbours: Option<Neighbours>) -> bool {
         match neighbours {
             Some(Neighbours::NoReplies) => self.reported.reaches_neighbour != Some(false),

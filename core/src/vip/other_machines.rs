@@ -24,17 +24,21 @@ use crate::election::target::{DesiredVipState, VipReport, VipTarget};
 pub struct OtherMachines {
     addresses: Vec<IpAddr>,
     may_withhold: bool,
-    /// The VIPs that the store marks as removed from the group, and that must not be added.
-    /// `lacks_tombstones` is true while a group with several VIPs has not read those marks yet.
+    /// The VIPs that must not be added, because the store has a record (a tombstone) that the
+    /// operator has removed them from the group.
+    ///
+    /// The next field, `lacks_tombstones`, is true while a group with several VIPs has not read
+    /// those records yet.
     removed: Vec<IpAddr>,
     lacks_tombstones: bool,
     new_addresses: NewAddresses,
     /// The VIPs that are up on this host.
     up: Vec<IpAddr>,
     duplicates: Duplicates,
-    /// The regular IP addresses that the group's other hosts have published for the VIP's network.
-    /// A machine that answers a ping to one of them is a host of the group. Addresses on other
-    /// networks are not used, because an interface in a VRF does not answer for those.
+    /// The regular (non-VIP) addresses that the group's other hosts have published for the VIP's
+    /// network. A machine that answers a ping to one of them is a host of the group. A host's
+    /// addresses on other networks are not enough, because an interface in a VRF does not answer
+    /// for those.
     host_addresses: BTreeSet<IpAddr>,
     /// A new leader probes its VIPs in batches. This counts the batches that have been probed, or
     /// needed no probe, since this host became the leader.
@@ -111,7 +115,10 @@ impl OtherMachines {
     }
 
     /// Records which VIPs are up on this host, from the kernel's last known state in `reports`.
-    /// [`leaves_out`](Self::leaves_out) uses this to avoid taking down a VIP that is already up.
+    ///
+    /// A VIP that is already up stays up even if it may no longer be added.
+    /// [`leaves_out`](Self::leaves_out) needs this record so that it does not report such a VIP as
+    /// missing.
     pub fn record_reports(&mut self, reports: &[Option<VipReport>]) {
         let all = self.addresses.iter().zip(reports);
         self.up.clear();
@@ -126,9 +133,10 @@ impl OtherMachines {
             || self.is_barred(address) && !self.up.contains(&address)
     }
 
-    /// Returns the conflicting machine that keeps this leader from adding the VIP, if any. Returns
-    /// `None` if the VIP has been removed from the group, or is new and still being probed, because
-    /// another machine may rightfully have such an address.
+    /// Returns the machine whose address conflict keeps this leader from adding the VIP, if any.
+    ///
+    /// Another machine may rightfully use an address that was removed from the group, or that is
+    /// newly configured and still being probed. That is no conflict, so the result is then `None`.
     pub fn conflicting_host_for(&self, address: IpAddr) -> Option<Occupant> {
         let found = self.duplicates.withholds(address);
         found.filter(|occupant| self.is_wanted(address) && self.is_wanted(occupant.address))
@@ -210,11 +218,11 @@ impl OtherMachines {
         self.passed = 0;
     }
 
-    /// Returns the VIPs that the leader must probe next, and whether the probe is a repetition.
-    /// Returns `None` if no VIP needs a probe.
+    /// Returns the VIPs that the leader must probe next to see whether another machine has them, or
+    /// `None` if there are none. Call this after the previous probe has finished.
     ///
-    /// Call this after the previous probe has finished. A VIP's first probe is urgent, because
-    /// clients are waiting for that VIP.
+    /// The flag is `true` if these VIPs have been probed before, so that the probe may be slow. A
+    /// VIP's first probe is urgent, because clients are waiting for that VIP.
     pub fn next_probe(&mut self) -> Option<(Vec<IpAddr>, bool)> {
         let open_among = |addresses: &[IpAddr]| {
             let is_open = |address: &IpAddr| !self.is_free(*address);
@@ -236,8 +244,8 @@ impl OtherMachines {
     /// Records the replies to the leader's probe for other machines that have its VIPs. `reports`
     /// has the kernel's last reported state of each VIP.
     ///
-    /// Returns the newly found conflicts: each VIP that was probed for the first time and must not
-    /// be added, with the machine that has it.
+    /// Returns the conflicts as pairs of a VIP and the machine that keeps it from being added. Only
+    /// a VIP's first probe can return a conflict, so each is returned once.
     pub fn record(
         &mut self,
         replies: &[(IpAddr, Reply)],
@@ -265,9 +273,9 @@ impl OtherMachines {
         let others = reports[..number].iter().chain(&reports[number + 1..]);
         let mut own = aggregate::desired_state_for(desired, others);
         if leads(&own) && self.stays_off(number, reports) {
-            // Do not add this VIP, but do not remove it either (`Kept`, not `Absent`). After a
-            // restart of the daemon, the first read of the kernel may find that the VIP is still up
-            // from the previous process.
+            // This VIP must not be added. Use `Kept`, which leaves the interface alone, rather than
+            // `Absent`, which would remove the VIP. The daemon may just have restarted, and not
+            // have seen yet that the VIP is still up from the previous process.
             own.target = VipTarget::Kept;
         }
         own
@@ -281,9 +289,9 @@ impl OtherMachines {
     ) -> Option<VipReport> {
         let mut report = aggregate::report(reports)?;
         if self.addresses.len() > 1 && leads(desired) {
-            // Report nothing while a new leader is still probing for address conflicts. It has
-            // added no VIP yet, and the election would take a report to mean that it has finished
-            // trying.
+            // A new leader adds no VIP until it has probed for address conflicts. Report nothing
+            // until then, because the election would take a report to mean that the attempt to add
+            // the VIPs has finished.
             (!self.may_withhold || self.duplicates.has_probed()).then_some(())?;
             // Report the group as fenced if nftables covers every VIP that is actually added. A VIP
             // that is deliberately left off cannot answer anyway, and must not make the group lose
@@ -295,8 +303,8 @@ impl OtherMachines {
         Some(report)
     }
 
-    /// Returns whether the VIP at this index is down and must stay down. Either it was removed from
-    /// the group, or another machine may be using it.
+    /// Returns whether the VIP at this index is down and must stay down, because another machine
+    /// may be using it or it may have been removed from the group.
     fn stays_off(&self, number: usize, reports: &[Option<VipReport>]) -> bool {
         let is_off = |address: &IpAddr| !self.is_free(*address) || self.is_barred(*address);
         self.addresses.get(number).is_some_and(is_off) && !is_up(&reports[number])

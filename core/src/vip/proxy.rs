@@ -3,9 +3,9 @@
 
 use core::net::IpAddr;
 
-/// The results of the extra requests that tell an ARP or NDP proxy from a machine that really has
-/// the VIP. Each field is true if the machine answered one such request, and false if it did not or
-/// the request was not sent.
+/// The results of three tests that tell an ARP or NDP proxy from a machine that really has the VIP.
+/// Each test sends the machine a request. Its field is true if the machine answered, and false if
+/// it did not or the test was skipped.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Answered {
     /// The machine answered for an address that only the probing host has. Not every proxy does.

@@ -59,8 +59,10 @@ impl AnswerCount {
                     .answered_at
                     .take()
                     .map_or(Duration::ZERO, |at| probed_at.since(at));
-                // Count the seconds without a probe as misses, but allow for a probe that is
-                // slightly late.
+                // The VIP may have failed right after the last answered probe. So count each whole
+                // second since then as one more miss, up to a limit. An outage is then detected
+                // just as fast when probes are rare. Subtract 250 ms first, so that a slightly late
+                // probe adds no extra miss.
                 let unprobed = pause.saturating_sub(Duration::from_millis(250)).as_secs();
                 self.misses = self
                     .misses

@@ -169,8 +169,9 @@ struct GivenLifetime {
 }
 
 impl GivenLifetime {
-    /// Returns whether the VIP's current expiry is still valid for `lease`, whose parameters may
-    /// have changed. If not, the VIP must be refreshed at once.
+    /// Returns whether the expiry that was last set for the VIP is still valid for `lease`. It may
+    /// not be if the lease's parameters have changed, for example to a shorter lock-delay. The VIP
+    /// must then be refreshed at once.
     ///
     /// The VIP and the lease must agree on whether nftables enforces the expiry. If it does, its
     /// deadline must not be after the end of the lease.
@@ -254,9 +255,9 @@ impl Reconciler {
     pub fn record_observed(&mut self, now: Timestamp, seen: Observed, own: OwnAddress) {
         let has_lifetime = self.given_lifetime.is_some();
         if self.restore.record(now, own, has_lifetime, seen.is_held()) {
-            // Another program has just removed the VIP. Pause before adding it again: if
-            // NetworkManager is taking the connection down, it removes the host's own address a few
-            // milliseconds later, and the VIP must then stay off.
+            // Another program has just removed the VIP, so pause before adding it again. That
+            // program may be NetworkManager taking the connection down. It would then remove the
+            // host's regular address a few milliseconds later, and the VIP must stay off.
             self.not_before = now + RETRY_PAUSE;
         }
         let before = self.duplicates.replace(seen.duplicates);
@@ -272,9 +273,9 @@ impl Reconciler {
     fn plan(&mut self, now: Timestamp, desired: &DesiredVipState, seen: &Observed) -> Option<Step> {
         let ours = seen.vips.iter().find(|vip| vip.ours);
         if desired.target == VipTarget::Kept {
-            // `Kept` means that the VIP is neither added nor removed, and simply expires. But if
-            // another program has lengthened its lifetime, the kernel would not remove it in time.
-            // In that case, remove the VIP now.
+            // `Kept` means that the daemon neither adds nor removes the VIP, and lets the kernel
+            // expire it. But if another program has lengthened the VIP's lifetime, it could still
+            // be up when another host takes over. In that case, remove it now.
             return ours
                 .filter(|vip| vip.state == VipState::Changed && self.may_act(now))
                 .map(|vip| Step::Remove { prefix: vip.prefix });
@@ -338,8 +339,10 @@ impl Reconciler {
         }
         match vip.state {
             VipState::Tentative | VipState::Duplicate => None,
-            // The VIP's prefix length or position harms the interface's other addresses. Remove it,
-            // so that the next step adds it again, correctly and at the end of the address list.
+            // The VIP endangers the interface's regular addresses. Either it has the subnet's
+            // prefix length, so that removing it could take them along, or it is listed first, so
+            // that the kernel may use it as the source address. Remove it, so that the next step
+            // adds it again as a single address at the end of the list.
             VipState::Misplaced
                 if self.may_replace(now, lease, seen) && self.restore_rate.next(now) <= now =>
             {
@@ -467,10 +470,12 @@ impl Reconciler {
 
     /// Returns when to refresh the VIP's lifetime in the kernel.
     ///
-    /// - If the lease has been extended since the last refresh, the refresh is due once the
-    ///   remaining lifetime drops to 3 s, or to a third of its length if that is more.
-    /// - Otherwise it is due shortly before the lifetime ends. It is brought forward if too little
-    ///   of the lease would be left by then for the kernel's minimum lifetime of one second.
+    /// If the lease has been extended since the last refresh, the next one is due when 3 s of the
+    /// lifetime are left. For a lifetime over 9 s, it is due when a third is left.
+    ///
+    /// Otherwise the refresh is due shortly before the lifetime ends. But it is never later than
+    /// the last moment at which the kernel's minimum lifetime of one second still fits into the
+    /// lease.
     fn refresh_at(&self, lease: &Lease) -> Timestamp {
         match &self.given_lifetime {
             Some(given_lifetime) if !given_lifetime.fits(lease) => Timestamp::ZERO,
@@ -480,9 +485,9 @@ impl Reconciler {
                     return lease.end();
                 };
                 let last = lease.last_refresh().max(lease.confirmed_at());
-                // `last` is the final moment at which the lease has room for a new address
-                // lifetime. Once the VIP has been refreshed that late, plan no further refresh
-                // until the lease is extended.
+                // `last` is the last moment at which the rest of the lease is long enough for a new
+                // address lifetime. If the VIP was refreshed that late, another refresh would gain
+                // almost nothing. So plan none until the lease is extended.
                 if given_lifetime.at >= last {
                     return lease.end();
                 }
@@ -495,12 +500,15 @@ impl Reconciler {
         }
     }
 
-    /// Returns when nftables should take over from the kernel in enforcing the end of the lease.
+    /// Returns when to stop relying on the VIP's address lifetime, and have nftables block the VIP
+    /// at the end of the lease instead.
     ///
-    /// The kernel expires addresses late, so the VIP's lifetime must end seconds before the lease.
-    /// nftables is exact, so switching to it keeps the VIP up for those last seconds.
+    /// The kernel may remove an expired address late, so the lifetime has to end seconds before the
+    /// lease does. nftables is exact. Switching to it just before the lifetime runs out keeps the
+    /// VIP up for those last seconds.
     ///
-    /// Returns `None` if nftables is unavailable, or the lifetime already covers the lease.
+    /// Returns `None` if nftables is unavailable, or if the lifetime already reaches the end of the
+    /// lease.
     fn fence_at(&self, lease: &Lease, seen: &Observed) -> Option<Timestamp> {
         let works = lease.params().may_end_fenced() && !seen.lacks_fence;
         let ends = self.given_lifetime?.ends?;
@@ -508,8 +516,9 @@ impl Reconciler {
     }
 
     /// Returns whether to replace the VIP's lifetime in the kernel with `lifetime`. That is needed
-    /// if the new one ends later, or the old one violates the lease. Lifetimes are whole seconds,
-    /// so extending the lease does not always yield a later end.
+    /// if the new one ends later, or if the lease's parameters have changed and no longer allow the
+    /// old one. Lifetimes are rounded down to whole seconds, so even an extended lease may not
+    /// yield a later end.
     fn needs_refresh(&mut self, now: Timestamp, lease: &Lease, lifetime: KernelLifetime) -> bool {
         let Some(given_lifetime) = &mut self.given_lifetime else {
             return true;

@@ -12,11 +12,11 @@ use core::time::Duration;
 /// The minimum length of a round, in which each standby probes each VIP once.
 pub const ROUND: Duration = Duration::from_secs(1);
 
-/// The time between two ARP probes of the leader's VIPs, which limits all standbys together to
-/// about four probes per second.
+/// The time between two ARP probes of the leader's VIPs. It limits all standbys together to about
+/// four probes per second, and so the leader to four replies.
 ///
-/// A switch may allow a port only ten ARP frames per second. That leaves six: two for announcing
-/// the VIP, one for conflict detection, and three for the kernel.
+/// A switch may allow a port only ten ARP frames per second. After those four, six are left: two
+/// for announcing the VIP, one for conflict detection, and three for the kernel.
 pub const ARP_SLOT: Duration = Duration::from_millis(260);
 
 /// The length of a slot for an NDP probe. It can be short, because ARP inspection does not limit
@@ -31,10 +31,12 @@ pub struct Seat {
     pub standbys: u32,
 }
 
-/// Returns this host's probe schedule for one [`ROUND`] from the wall-clock time `from`, as ordered
-/// pairs of delay and VIP index.
+/// Returns when this standby must probe the leader's VIPs during the [`ROUND`] that starts at the
+/// wall-clock time `from`. Each item is a delay after `from` and the index of a VIP, earliest
+/// first.
 ///
-/// Standbys take turns probing each VIP. `seats` says, for each VIP, which turn is this host's.
+/// The standbys take turns at probing each VIP, one per time `slot`. `seats` says, for each VIP,
+/// which turn is this host's.
 pub fn due(seats: &[Seat], slot: Duration, from: Duration) -> Vec<(Duration, usize)> {
     let width = |seat: &Seat| slot * seat.standbys.max(seat.rank + 1);
     let round = seats.iter().map(width).sum::<Duration>().max(ROUND);

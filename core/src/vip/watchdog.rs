@@ -35,12 +35,12 @@ pub fn mute_at(desired: &DesiredVipState) -> Option<Timestamp> {
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Watchdog {
     deadline: Option<Timestamp>,
-    /// The version number of the last request to remove the VIPs, which this host makes when it
-    /// stops leading.
+    /// The version number of the last request to remove the VIPs. This host makes such a request
+    /// whenever it stops leading.
     ///
-    /// Only a report with a higher version can prove that the VIPs are up. An older report is about
-    /// an earlier time as leader: the VIPs may have been removed since, and have not been announced
-    /// again.
+    /// Each report on the VIPs carries the version of the request that it answers. A report that
+    /// the VIPs are up counts only if it is newer than this removal. Otherwise the VIPs may have
+    /// been removed since, and have not been announced again.
     removed_by: Option<u64>,
 }
 

@@ -39,9 +39,11 @@ pub(super) fn of(addresses: &[IpAddr]) -> Vec<u8> {
     [head.as_flattened(), &program].concat()
 }
 
-/// Returns a filter instruction that tests whether a socket's local IP is in the longest prefix
-/// that `addresses` have in common. On a match, execution continues with the next instruction;
-/// otherwise it skips that one. An IPv4 test also matches dual-stack sockets.
+/// Returns an `inet_diag` instruction that matches sockets whose local IP is in the smallest subnet
+/// that contains all `addresses`. An IPv4 subnet also matches dual-stack sockets.
+///
+/// On a match, the filter continues with the next instruction. On a mismatch, it jumps over the
+/// next instruction.
 fn condition<'a>(mut addresses: impl Iterator<Item = &'a IpAddr>) -> Option<Vec<u8>> {
     let first = addresses.next()?;
     let (family, bytes, size) = match first {

@@ -214,7 +214,8 @@ impl Commits {
     }
 }
 
-/// Returns whether a concurrent change interrupted an nftables dump, which can be retried at once.
+/// Returns whether an nftables dump failed only because a concurrent change interrupted it. It can
+/// then be retried at once.
 fn is_passing(error: &io::Error) -> bool {
     matches!(error.raw_os_error(), Some(libc::EINTR | libc::EBUSY))
 }

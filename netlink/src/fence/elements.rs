@@ -57,8 +57,9 @@ impl Elements {
             .map(|set| self.message(libc::NFT_MSG_GETSETELEM, set, None))
     }
 
-    /// Returns the messages that put the VIP into the nftables set `held` with no timeout. It then
-    /// stays subject to our rules until it is deleted, however its lease is renewed.
+    /// Returns the messages that add the VIP permanently to the nftables set `held`, which lists
+    /// the VIPs that our rules control. The element has no timeout, and renewing the VIP's lease
+    /// does not give it one. So it stays until it is deleted.
     pub(super) fn pin(self) -> Vec<Message> {
         let never = Attribute::long(at::SET_ELEM_TIMEOUT, 0);
         let pinned = self.message(libc::NFT_MSG_NEWSETELEM, self.sets[0], Some(never));

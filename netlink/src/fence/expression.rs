@@ -25,7 +25,8 @@ pub(super) fn is_local(direction: i32, is_local: bool) -> [Attribute; 2] {
     meta_is(direction, LOOPBACK, is_local)
 }
 
-/// Matches packets whose priority field is set to [`tag`], or all others if `has_tag` is false.
+/// Matches packets that an earlier chain has tagged by setting their `meta priority` to `tag`. If
+/// `has_tag` is false, matches all other packets instead.
 pub(super) fn has_tag(tag: u32, has_tag: bool) -> [Attribute; 2] {
     meta_is(libc::NFT_META_PRIORITY, tag, has_tag)
 }

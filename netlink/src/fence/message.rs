@@ -80,9 +80,11 @@ impl Attribute {
     }
 }
 
-/// Compares the netlink attributes that the kernel returned (`shown`) with the expected
-/// `attributes`. Only the types that occur in `attributes` are compared, but for those, the kernel
-/// must not have returned any extra.
+/// Returns whether the netlink attributes that the kernel returned (`shown`) match the expected
+/// `attributes`.
+///
+/// Attribute types that do not occur in `attributes` are ignored. For every other type, the kernel
+/// must have returned the same number of attributes, with matching values in the same order.
 pub(super) fn are_shown(attributes: &[Attribute], shown: &[u8]) -> bool {
     let is_first = |index: usize, kind| {
         !attributes

@@ -96,7 +96,8 @@ impl Renewals {
             has_given = true;
         }
         // The VIP's lease could not be renewed, so have nftables block the VIP after the shortest
-        // possible timeout, 20 ms. If it would be blocked sooner anyway, change nothing.
+        // possible timeout, 20 ms. If less than that is left of the current timeout, change
+        // nothing, because setting a new one would postpone the blocking.
         if has_given || self.lasts(address, MUTE.1) {
             self.send(address, Purpose::Renew, MUTE)?;
         }
@@ -112,9 +113,12 @@ impl Renewals {
         (step, length): (u8, Duration),
     ) -> io::Result<bool> {
         let end = Instant::now() + length.saturating_sub(TICK);
-        // Our nftables rule drops this packet after setting the VIP's timeout, so a drop normally
-        // means success (unless the host's firewall dropped it). But `Purpose::Renew` has no effect
-        // on an expired timeout, so also check that the previous one is still running.
+        // Our nftables rule sets the VIP's timeout when it sees this packet, and then drops the
+        // packet. So a drop normally means success, although the host's firewall may have dropped
+        // it instead.
+        //
+        // `Purpose::Renew` has no effect once the previous timeout has expired. So in that case,
+        // also check that the timeout we last set is still running.
         let is_live = self.is_dropped(address, &steps::packet(address, purpose, step))?
             && (purpose == Purpose::Hold || self.lasts(address, Duration::ZERO));
         if is_live {
@@ -165,8 +169,9 @@ impl Renewals {
             Err(Errno::EPERM) => Ok(true),
             sent => sent.map(|_| false),
         };
-        // Sending to loopback fails if IPv6 is disabled on `lo`. Any other destination works as
-        // well, because our rule in the output hook sees the packet whatever its route.
+        // Routing the packet to loopback fails if IPv6 is disabled on `lo`, so fall back to another
+        // destination. Which one does not matter, because our rule in the output hook sees the
+        // packet on any route.
         Ok(towards(loopback).or_else(|_| towards(other))?)
     }
 

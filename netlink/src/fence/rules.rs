@@ -50,25 +50,26 @@ const SIZE: u32 = 4096;
 /// The sets' default timeout. It applies to elements loaded from a saved ruleset without one.
 const TIMEOUT: Duration = Duration::from_secs(6);
 
-/// How much longer a VIP stays in the nftables set `held` than in the set `live`. A VIP's packets
-/// are dropped while it is only in `held`, so this is how long the dropping lasts after the lease
-/// expires.
+/// How much longer a VIP's timeout is in the nftables set `held` than in the set `live`. A VIP's
+/// packets are dropped while it is in `held` but not in `live`.
 ///
-/// This matters only briefly. Right after adding a VIP to the sets, the daemon removes its timeout
-/// in `held`, so that the dropping lasts until the VIP is released.
+/// Normally the daemon makes the entry in `held` permanent right after adding it, so that an
+/// expired VIP stays blocked until it is released. If the daemon dies before it can do that, the
+/// blocking lasts only this long.
 const HELD_LONGER: Duration = Duration::from_secs(3);
 
-/// The `meta priority` values with which an early chain tags packets for a later one. The first
-/// marks incoming packets addressed to a VIP whose lease has expired. The second marks forwarded
-/// packets that have such a VIP as their source. The low four bits are zero, which selects the
-/// default queue.
+/// Tags by which an early nftables chain passes information to a later one, in the packet's
+/// `meta priority`. Both concern a VIP whose lease has expired. `TO_MUTE` marks incoming packets
+/// addressed to that VIP. `FROM_OTHERS` marks forwarded packets that have it as their source.
+///
+/// The low four bits are zero, so that a tagged packet still uses the default transmit queue.
 const TO_MUTE: u32 = 0x7669_0010;
 const FROM_OTHERS: u32 = 0x7669_0020;
 
 const STEPS: &str = "lease-steps";
 
-/// `FIRST` runs a chain before connection tracking and DNAT, and `LAST` runs it after SNAT. Either
-/// way, the rules see the addresses that are on the wire.
+/// nftables chain priorities at which the rules see the addresses that are on the wire. `FIRST`
+/// runs before connection tracking and DNAT, and `LAST` runs after SNAT.
 const FIRST: i32 = -500;
 const LAST: i32 = 500;
 
@@ -200,8 +201,9 @@ impl Table {
         let hooked =
             |name, hook, rule: &[&[Attribute]]| self.chain(name, Some(hook), vec![rule.concat()]);
         let steps = self.chain(STEPS, None, self.steps());
-        // Keep this chain's priority at -501: daemons of version 0.8 share these rules and expect
-        // it. It runs just before our other chains, and before any leftover chain of version 0.4,
+        // This chain receives the packets with which the daemon renews a VIP's lease. Keep its
+        // priority at -501, because daemons of version 0.8 share these rules and expect that. It
+        // runs just before our other chains. It also runs before any leftover chain of version 0.4,
         // which does not support the longer timeouts.
         let lease = |hook| self.chain("lease", Some((hook, FIRST - 1)), self.entry());
         let dropped = [drop()];
@@ -269,12 +271,13 @@ impl Table {
     /// Sending one needs `CAP_NET_RAW`, and packets from the network cannot reach these rules.
     fn entry(self) -> Vec<Rule> {
         // When a lease starts, first add the VIP to the sets `live` and `held` with the longest
-        // possible timeouts. Then jump to the chain `lease-steps`, which sets the real, earlier
-        // expiry.
+        // timeouts that they ever need. Then jump to the chain `lease-steps`, which sets the real,
+        // earlier expiry.
         //
-        // An element keeps the timeout that it was added with, and renewals change only its expiry.
-        // The kernel refuses to load an element whose expiry exceeds its timeout. So with a shorter
-        // initial timeout, a saved ruleset could fail to load.
+        // nftables stores two times for a set element: the timeout that it was added with, and the
+        // time left. A renewal changes only the time left. The kernel refuses to load an element
+        // that has more time left than its timeout. So if the VIP were added with a short timeout
+        // and then renewed for longer, a saved ruleset could fail to load.
         let hold = [
             self.subject(),
             add(LIVE, steps::LONGEST),

@@ -20,7 +20,8 @@ const TRIES: usize = 4;
 #[derive(Debug)]
 pub struct Ruleset {
     pub(super) commits: Commits,
-    /// A second socket, so that reads need not wait behind a slow write on `commits`.
+    /// A second netlink socket, used only for reads. A write on `commits` can block while another
+    /// program changes nftables, and reads must not wait behind it.
     reads: Commits,
 }
 
@@ -45,8 +46,8 @@ impl Ruleset {
         Ok(Self { commits, reads })
     }
 
-    /// Returns the VIPs whose packets the fence drops, and will keep dropping until they are
-    /// released.
+    /// Returns the VIPs whose lease has expired, so that nftables drops their packets. Only VIPs
+    /// that stay blocked until they are explicitly released are included.
     ///
     /// # Errors
     ///

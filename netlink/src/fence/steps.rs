@@ -17,8 +17,11 @@ const STEPS: [u64; 62] = [
     6800, 7600, 8600, 9600, 10_800, 12_000, 13_400, 15_000,
 ];
 
-/// The shortest timeout after which nftables can block a VIP, with its index in `STEPS` (from 1).
-/// It is used to end a lease early, because old kernels do not let a rule delete a set element.
+/// The shortest time for which nftables can be told to let a VIP's packets pass, with its position
+/// in `STEPS` (counted from 1).
+///
+/// Setting this timeout is how a VIP is blocked early. Deleting the VIP from the nftables set would
+/// be more direct, but old kernels do not let a rule do that.
 pub(super) const MUTE: (u8, Duration) = (1, Duration::from_millis(STEPS[0]));
 
 pub(super) const LONGEST: Duration = Duration::from_millis(STEPS[STEPS.len() - 1]);
@@ -44,7 +47,8 @@ pub(super) fn all() -> impl Iterator<Item = (u8, Duration)> {
     (1..).zip(STEPS.map(Duration::from_millis))
 }
 
-/// Rounds `left` down to a timeout in `STEPS`. Returns its index (from 1) and its duration.
+/// Rounds `left` down to one of the timeouts in `STEPS`. Returns that timeout's position (counted
+/// from 1) and its duration, or `None` if `left` is shorter than all of them.
 pub(super) fn within(left: Duration) -> Option<(u8, Duration)> {
     all().take_while(|(_, length)| *length <= left).last()
 }
@@ -55,11 +59,11 @@ pub(super) fn operation(step: u8) -> u16 {
     ARP_OPERATIONS + u16::from(step)
 }
 
-/// Builds the local packet that tells our nftables rules to start or renew a VIP's lease. It is a
-/// bare IP header, from the VIP to localhost.
+/// Builds the packet that the daemon sends to its own nftables rules, to make them let the VIP's
+/// traffic pass for a while. It is a bare IP header, from the VIP to localhost.
 ///
-/// The TTL (in IPv6, the hop limit) carries `step`, the position of the wanted timeout in `STEPS`.
-/// There is one rule for each such value.
+/// `step` selects for how long: it is a position in `STEPS`, counted from 1. It is sent as the TTL
+/// (in IPv6, the hop limit), and there is one rule for each value.
 pub(super) fn packet(address: IpAddr, purpose: Purpose, step: u8) -> Vec<u8> {
     match address {
         IpAddr::V4(address) => {
@@ -73,8 +77,9 @@ pub(super) fn packet(address: IpAddr, purpose: Purpose, step: u8) -> Vec<u8> {
     }
 }
 
-/// Builds an ARP frame that, when sent on `lo`, triggers our nftables rule for renewing the VIP's
-/// lease. Its sender IP is zero, as in an ARP probe, so conflict detection ignores it.
+/// Builds the ARP frame that the daemon sends on `lo` to its own nftables rules, to make them allow
+/// ARP for the VIP for a while. The VIP is the frame's target. The sender IP is zero, as in an ARP
+/// probe, so conflict detection ignores the frame.
 pub(super) fn arp_frame(address: Ipv4Addr, purpose: Purpose, step: u8) -> Vec<u8> {
     let arp_for_ipv4 = [8, 6, 0, purpose as u8, 8, 0, 6, 4];
     [

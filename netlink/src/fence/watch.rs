@@ -86,17 +86,18 @@ impl Watch {
 pub(super) enum Change {
     /// A table, chain or rule was added or changed, possibly just by another daemon starting up.
     Touched,
-    /// One of our nftables tables may have been deleted, losing the VIPs that it tracked.
+    /// One of our nftables tables may have been deleted. Its sets are then gone too, so the VIPs
+    /// must be added to them again.
     Removed,
 }
 
 fn read(notification: &Answer<'_>, port: u32) -> Option<Change> {
     let (family, kind, about) = notification.of_nftables()?;
     let change = match kind {
-        // A rule was added to a `netdev` table, the kind that vip-elector used before 0.4. This
-        // happens when a firewall ruleset saved back then is loaded, and its rules may block our
-        // VIPs. Report `Removed`: the daemon then rebuilds its own tables, and also deletes the
-        // VIPs from the old one.
+        // Versions before 0.4 used a table of the `netdev` family. It comes back if a firewall
+        // ruleset that was saved back then is loaded, and its rules may block our VIPs. Report
+        // `Removed`, so that the daemon restores its rules. That also deletes the VIPs from the old
+        // table.
         libc::NFT_MSG_NEWRULE if family == libc::NFPROTO_NETDEV => Change::Removed,
         _ if family == libc::NFPROTO_NETDEV => return None,
         libc::NFT_MSG_DELTABLE => Change::Removed,

@@ -21,8 +21,8 @@ const LOCAL_AGENT: &str = "http://127.0.0.1:8500";
 const LOCAL_ETCD: &str = "http://127.0.0.1:2379";
 const ETCD_PORT: u16 = 2379;
 
-/// Returns all usable endpoints of Consul in the order in which they were written. The result is empty only
-/// if a problem was reported.
+/// Returns all valid Consul endpoints, in the configured order. The result is empty only if a
+/// problem was reported.
 pub(super) fn of_consul(reader: &mut Reader<'_>) -> Vec<Sourced<Endpoint>> {
     let (entry, is_vip_managers) = written(reader, &ADDR, "CONSUL_HTTP_ADDR", LOCAL_AGENT);
     // As in Consul's Go client, `CONSUL_HTTP_SSL` enables TLS even for an `http://` endpoint.
@@ -107,8 +107,8 @@ pub(super) fn of_patroni(
     url.map(|url| written.with_value(url))
 }
 
-/// Records each endpoint for the `check-config` output, and returns the endpoints without their
-/// origins.
+/// Adds each endpoint to the `check-config` output, together with the flag, variable or file that
+/// set it. Returns the bare endpoints.
 pub(super) fn described(
     reader: &mut Reader<'_>,
     name: &'static str,

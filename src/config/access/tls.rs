@@ -168,8 +168,11 @@ fn identity(reader: &mut Reader<'_>) -> Option<Identity> {
     pair(reader, files, names)
 }
 
-/// Reads a client certificate and its key. `files` has the option name and path of each. If only
-/// one is set, the error refers to the missing one by its entry in `names`.
+/// Reads a client certificate and its private key. Both arrays describe the certificate first and
+/// the key second.
+///
+/// `files` has the option's name and the path, if one is set. If only one path is set, an error
+/// tells the operator to set the other, and `names` says what to call that setting.
 pub(super) fn pair(
     reader: &mut Reader<'_>,
     files: [(&'static str, Option<Written>); 2],

@@ -135,8 +135,12 @@ fn resolve(text: &str, tree: Spanned<Tree>) -> Result<Content, String> {
     })
 }
 
-/// Returns a YAML tag found on a value or inside its list, preferring a bare `!`. A mapping outside
-/// a list is not searched, because its keys are checked individually.
+/// Returns a YAML tag (such as `!foo`) on this value or, if the value is a list, anywhere inside
+/// it. If there are several, a lone `!` wins, because that one may be an error rather than a
+/// warning.
+///
+/// The search does not enter a mapping unless it is inside a list. Each key of such a mapping gets
+/// its own call.
 fn tag(Tagged(tree, own): &Tagged<Spanned<Tree>>, is_in_list: bool) -> Option<&String> {
     let below = match &tree.value {
         Tree::List(items) => items.iter().collect(),

@@ -3,9 +3,10 @@
 
 use crate::config::Group;
 
-/// A function that returns the value of one option in the given group, formatted as in a config
-/// file. It returns `None` if the option has no effect in that group. `check-config` prints the
-/// result, and a reload uses it to detect changes.
+/// A function that returns one option's value in a given group, formatted as in a config file. It
+/// returns `None` if the option has no effect in that group.
+///
+/// `check-config` prints these values, and a reload compares them to detect changes.
 pub(in crate::config) type GroupValue = fn(&Group) -> Option<String>;
 
 /// The daemon's mode: it either elects a leader itself or follows Patroni's leader.
@@ -42,7 +43,8 @@ impl Scope {
         }
     }
 
-    /// Gives each group its own value of the option.
+    /// Marks the option as one that each group sets separately. `value` reads the option from a
+    /// group.
     pub(super) const fn per_group(mut self, value: GroupValue) -> Self {
         self.group_value = Some(value);
         self

@@ -1,4 +1,5 @@
-//! Pure: the kinds of values that the rows of the option table take.
+//! Pure: defines how the values of configuration options are parsed and printed, for types such as
+//! booleans, durations, numbers and keywords.
 
 use crate::config::parse::boolean;
 use crate::config::report::Fault;
@@ -28,7 +29,7 @@ pub(super) const OPTIONAL_SWITCH: Syntax<Option<bool>> = custom(
     |value| value.map(|value| value.to_string()),
 );
 
-/// Builds a syntax from a custom parser and formatter.
+/// Defines an option's value type by its default and by the functions that parse and print it.
 pub(super) const fn custom<T>(
     default: T,
     parse: fn(&str) -> Result<T, Fault>,

@@ -46,9 +46,11 @@ impl Observed {
         if !link.up {
             return Some(Blocker::InterfaceDown);
         }
-        // Do not start leading while the interface has a VIP that is not tagged as ours. A leader
-        // that has already added the VIP carries on, though. Stepping down would leave the untagged
-        // address behind, and the next leader would add a duplicate.
+        // Do not start to lead while the interface has a copy of the VIP that is not tagged as
+        // ours. Another program may have added it, or our own copy may have lost its tag.
+        //
+        // A leader that has already added the VIP carries on, though. If it stepped down, the
+        // untagged copy would stay, and the next leader would put the VIP on a second host.
         if !has_lifetime && !self.vips.is_empty() && !self.is_held() {
             return Some(Blocker::Foreign);
         }

@@ -53,11 +53,12 @@ pub(super) struct RestoreWait {
 }
 
 impl RestoreWait {
-    /// After the interface has lost both the VIP and its regular IP address, the VIP is not added
-    /// again at once. Returns the current stage of that delay, or `None` if there is none.
+    /// Returns the current stage of the wait for the interface's regular (non-VIP) address, or
+    /// `None` if there is no wait. If the interface loses both that address and the VIP, the daemon
+    /// waits for the address to return before it adds the VIP again.
     ///
-    /// The delay ends even if the regular address stays missing. It may have been removed on
-    /// purpose, and this host may be the only one that can lead.
+    /// The wait times out eventually. The address may have been removed on purpose, and this host
+    /// may be the only one that can lead.
     pub(super) fn wait(&self, now: Timestamp) -> Option<Wait> {
         let since = now.since(self.lost_at.filter(|_| !self.is_up)?);
         match since.checked_sub(self.own.carrier_delay.max(self.lock_delay)) {
