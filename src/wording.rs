@@ -139,11 +139,10 @@ pub(crate) const ETCD: Wording = Wording {
     },
 };
 
-/// The message texts for the etcd cluster that `init` and `join` set up. They do not suggest
-/// etcdctl, which would connect to a different etcd by default.
+/// The message texts for the etcd cluster that `init` and `join` set up, if an operator has since
+/// changed its raft timers. The timing estimates are therefore the generic ones for etcd.
 ///
-/// This variant is used if an operator has changed that cluster's raft timers, so it keeps the
-/// generic timing estimates for etcd.
+/// The texts do not suggest etcdctl, which would connect to a different etcd by default.
 pub(crate) const RETIMED_PRIVATE_ETCD: Wording = Wording {
     is_private: true,
     start_server: "run `sudo vip-elector doctor` there",
@@ -152,8 +151,11 @@ pub(crate) const RETIMED_PRIVATE_ETCD: Wording = Wording {
     ..ETCD
 };
 
-/// The wording for the private etcd with the timers that `join` installed. One election round takes
-/// at most twice the election timeout of 400 ms.
+/// The message texts and timing estimates for the etcd cluster that `init` and `join` set up, if
+/// its raft timers are unchanged.
+///
+/// Its election timeout is 400 ms, so one round of a raft election takes at most 800 ms. `election`
+/// allows for two rounds.
 pub(crate) const PRIVATE_ETCD: Wording = Wording {
     election: Duration::from_millis(1600),
     has_known_timers: true,

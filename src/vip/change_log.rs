@@ -61,9 +61,12 @@ impl ChangeLog {
         }
     }
 
-    /// Warns if another program has also added the VIP on this host. That address will stay here
-    /// after a failover, and two hosts will then answer for the VIP. The other hosts cannot see the
-    /// cause, so it is logged here.
+    /// Warns if this daemon holds the VIP and another program has added the same IP to the
+    /// interface.
+    ///
+    /// That is harmless while this host leads. But the other program's address stays here when the
+    /// VIP moves, so two hosts would answer. The other hosts cannot see the cause, so it is logged
+    /// here.
     fn found_copy(&mut self, seen: &Observed) {
         let foreign = seen.vips.iter().find(|vip| !vip.ours && seen.is_held());
         let copy = foreign.map(|vip| vip.prefix);

@@ -114,10 +114,12 @@ impl ConflictMonitor {
         self.shared.bell(address.is_ipv4()).notify_one();
     }
 
-    /// Subscribes to conflicts on a group's VIPs: the channel yields any other machine that
-    /// announces one, so that the leader can step down.
+    /// Returns a channel that reports any other machine that announces one of the group's VIPs, so
+    /// that the leader can step down.
     ///
-    /// While the channel is open, this host does not defend the VIP by announcing it again.
+    /// While the channel is open, such an announcement does not make this host defend the VIP by
+    /// announcing it again. Replies to this host's probes are not reported, and are handled as
+    /// usual.
     pub(crate) fn pass_claims_on(&self, group: &str) -> mpsc::Receiver<Occupant> {
         let (sender, receiver) = mpsc::channel(1);
         let mut claims = lock(&self.shared.claims);
@@ -273,9 +275,9 @@ impl Shared {
         }
         let is_mute = self.announcements.is_mute(address);
         let verdict = match lock(&self.monitored).get_mut(&key) {
-            // Another machine has announced the VIP. If the election has subscribed through
-            // `pass_claims_on`, this leader will step down, so do not defend the VIP by announcing
-            // it.
+            // Another machine has announced the VIP. If the group's election is listening for such
+            // conflicts (see `pass_claims_on`), pass this one on. The leader will then step down,
+            // so it must not defend the VIP by announcing it again.
             Some((group, _)) if !is_answer && self.forward_claim(&group.group, claim) => return,
             // A leader that resumes from a pause may hear its successor before removing its own
             // expired VIP. That is no conflict.

@@ -263,8 +263,8 @@ impl<K: KernelFence> AddressFence<K> {
     }
 
     /// Returns when the leader's lease on a VIP expires, as last passed to
-    /// [`set_deadline`](Self::set_deadline). Returns `None` if our nftables rules were deleted and
-    /// could not be recreated.
+    /// [`set_deadline`](Self::set_deadline). Returns `None` if no expiry was passed, or if our
+    /// nftables rules were deleted and could not be recreated.
     pub(super) fn election_deadline(&self, address: IpAddr) -> Option<Timestamp> {
         let leases = lock(&self.leases);
         leases

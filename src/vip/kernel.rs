@@ -122,11 +122,11 @@ impl LinkKernel {
         self
     }
 
-    /// Sets the VIP's minimum `valid_lft` (the option `address-lifetime`).
+    /// Sets the option `address-lifetime`, which is a minimum for the VIP's `valid_lft`.
     ///
-    /// With such a minimum, the VIP can stay on the interface after the leader's lease has ended.
-    /// So the minimum is used only while nftables is available to drop the VIP's packets from that
-    /// moment on.
+    /// A long `valid_lft` can keep the VIP on the interface after the leader's lease has expired.
+    /// So the minimum applies only while our nftables rules are working, since they drop the
+    /// packets of such a VIP.
     pub(crate) fn with_lifetime(mut self, lifetime: Option<Duration>) -> Self {
         self.chosen_lifetime = lifetime;
         self
@@ -179,10 +179,10 @@ impl LinkKernel {
 
     fn state(&self, tables: &Tables, index: u32, vip: &Address) -> VipState {
         let address = vip.address;
-        // We add VIPs as /32 or /128, but an early release may have left one with its subnet's
-        // prefix length, such as /24. Report that prefix as wrong only if the VIP is the
-        // interface's only address in the subnet. Otherwise, removing the VIP to correct it could
-        // make the kernel remove the subnet's other addresses too.
+        // We add VIPs as /32 or /128, but an early release may have left one with a subnet prefix,
+        // such as /24. Correcting that means removing the VIP and adding it again. The removal
+        // could make the kernel delete the interface's other addresses in that subnet too. So
+        // report the prefix as wrong only if there are no such addresses.
         let is_wide = vip.prefix < Vip::host(address).prefix();
         let stands_free = || !is_covered(address, tables.networks(index));
         let has_lost_fence = self.kept.is_some_and(|(_, given)| given.needs_fence)
@@ -308,9 +308,10 @@ impl Kernel for LinkKernel {
         if let Some(fence) = &self.shared.fence {
             match (observed.is_held(), &link) {
                 (true, Some(link)) if !self.is_here => fence.inherit(link, self.vip.address),
-                // Our VIP is gone, but another program has added the same IP on this host. Wait
-                // until nftables no longer drops that copy's packets. The lock may be released
-                // right after this read, and the next leader's ping must then detect the copy.
+                // Our VIP is gone, but another program has added the same IP on this host, and our
+                // nftables rules may be dropping its packets. Wait until they have stopped. The
+                // lock may be released right after this read. The next leader then pings the IP to
+                // avoid a split brain, and must get a reply if this host still has it.
                 (false, _) if is_gone && observed.bypass.is_some() => {
                     fence.unmute(self.vip.address).await
                 }
@@ -381,10 +382,11 @@ impl Kernel for LinkKernel {
         }
         match (step, &done) {
             (Step::Add { .. } | Step::Refresh { .. }, Ok(())) => {
-                // If nftables has no deadline to enforce for this VIP, delete the VIP's entry
-                // there, so that its packets are not dropped. Call `muted_at` again before
-                // deciding. Adding or refreshing the VIP may have taken a while, and our nftables
-                // rules may have been restored in the meantime.
+                // If nftables has no lease expiry to enforce for this VIP, delete the VIP's entry
+                // from our rules, so that they do not drop its packets.
+                //
+                // If there was no expiry before the step, check again. The rules may have been
+                // missing then, and have been restored while the step was running.
                 match (&self.shared.fence, muted_at.or(self.muted_at(step))) {
                     (Some(fence), None) => fence.exempt(self.vip.address),
                     // This process does not use the nftables fence, but an earlier one may have
@@ -490,13 +492,14 @@ impl LinkKernel {
         }
     }
 
-    /// Returns the time from which nftables must drop the VIP's packets, if `step` adds or
-    /// refreshes the VIP. Returns `None` if nftables has no deadline to enforce.
+    /// Returns the lease expiry that nftables must enforce for the VIP that `step` adds or
+    /// refreshes. From that time on, nftables drops the VIP's packets. Returns `None` for other
+    /// steps, and for a VIP with an unlimited lifetime.
     ///
-    /// If the VIP's `valid_lft` ends within the lease, the kernel removes the VIP by itself.
-    /// nftables is then only a backup, in case a busy kernel removes it late. The VIP can do
-    /// without that backup, so the result is `None` while our nftables rules are missing and cannot
-    /// be restored.
+    /// `KernelLifetime::Seconds` requests a `valid_lft` that ends within the lease, so the kernel
+    /// removes the VIP by itself. nftables is then only a backup, in case a busy kernel is late. So
+    /// if our nftables rules are unavailable, this returns `None`, and the step goes ahead without
+    /// them.
     fn muted_at(&self, step: Step) -> Option<Timestamp> {
         let (Step::Add { lifetime, .. } | Step::Refresh { lifetime, .. }) = step else {
             return None;

@@ -90,7 +90,7 @@ pub(crate) async fn commands(group: &Group, is_source: bool) -> Result<Commands,
 }
 
 /// Returns the routes to add along with a group's VIPs: first subnet routes, then the configured
-/// routes. A VIP needs a subnet route if this host has no other address in the VIP's subnet.
+/// routes. A VIP needs a subnet route if its interface has no other address in the VIP's subnet.
 fn routes(tables: &Tables, group: &Group) -> Vec<Route> {
     let isolated_network = |vip: &config::Vip| {
         let is_alone = !is_covered(

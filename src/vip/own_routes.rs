@@ -35,11 +35,13 @@ impl OwnRoutes {
         }
     }
 
-    /// Adds the configured routes of a VIP. `network` is the VIP with its subnet's prefix length.
+    /// Adds the routes that are configured for a VIP. `network` is the VIP with its subnet's prefix
+    /// length, such as 192.0.2.10/24.
     ///
-    /// `is_alone` means that the VIP is this host's only address in that subnet. A route through a
-    /// gateway in the subnet then uses the VIP as its source address by default, as it would if the
-    /// VIP had been added with the subnet's prefix length.
+    /// Set `is_alone` if the interface has no other address in that subnet. Routes through a
+    /// gateway in the subnet then get the VIP as their source address, unless one is configured.
+    /// The kernel would choose the same source if the VIP had been added as a /24 rather than a
+    /// /32.
     pub(super) fn add(&mut self, netlink: &Netlink, network: Vip, is_alone: bool) {
         let address = network.address();
         for (route, state) in &mut self.routes {

@@ -1,5 +1,5 @@
-//! Applier: detects a group's VIP where this daemon did not add it: on another machine, or added by
-//! vip-manager on this one.
+//! Applier: checks whether a group's VIP is already in use. Another machine may have it. Or this
+//! host may still have it, if the separate program vip-manager adds and removes the VIP here.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -47,11 +47,13 @@ impl Prober {
         *lock(&self.managers) = managers.collect();
     }
 
-    /// Checks whether vip-manager still has the group's VIP on this host. Returns two values:
+    /// Checks whether this host still has the group's VIP, if the separate program vip-manager is
+    /// responsible for removing it. Returns `(removal_time, is_exposed)`:
     ///
-    /// - how long vip-manager may need to remove the VIP, or `None` if this host certainly lacks
-    ///   it;
-    /// - whether the VIP is reachable here, and so would conflict with the next leader's.
+    /// - `removal_time`: how long vip-manager may need to remove the VIP. `None` if this host
+    ///   certainly does not have the VIP.
+    /// - `is_exposed`: whether other machines can reach the VIP on this host. If so, it would
+    ///   conflict with the VIP on the next leader.
     pub(crate) fn check_local_vip(&self, group: &Group) -> (Option<Duration>, bool) {
         // Check both the old and the new settings, since vip-manager may still run with those from
         // the group's start.
@@ -102,7 +104,8 @@ impl Prober {
     }
 }
 
-/// The settings of the vip-manager that moves a group's VIP.
+/// The settings of vip-manager, a separate program that can add and remove a group's VIP in place
+/// of this daemon.
 #[derive(Clone, Copy)]
 pub(crate) struct Manager {
     /// `None` if the file names no VIP.

@@ -64,12 +64,12 @@ struct Reply {
 }
 
 impl Reply {
-    /// Returns whether this reply came from an ARP proxy rather than from the probed host. `other`
-    /// is the gateway's reply.
+    /// Returns whether this reply was sent by the gateway through proxy ARP, rather than by the
+    /// probed host. `other` is the gateway's reply for its own IP.
     ///
-    /// A gateway with proxy ARP answers ordinary requests for a dead host with its own MAC address,
-    /// but ignores probes from 0.0.0.0. So equal MACs indicate a proxy, unless such a probe was
-    /// answered too.
+    /// A gateway that answers for a dead host uses its own MAC address, so both replies have the
+    /// same MAC. But a proxy ignores ARP probes from 0.0.0.0. So if such a probe was answered too
+    /// (`to_probe`), the reply is genuine despite the equal MACs.
     fn is_by_proxy(&self, other: &Self) -> bool {
         let answered = Answered {
             for_own: false,
@@ -81,7 +81,8 @@ impl Reply {
 }
 
 impl Reach {
-    /// Creates a checker that uses the given netlink connection and packet socket.
+    /// Creates the checker. It sends its probes through the packet socket that `announcements` has
+    /// opened.
     pub(crate) fn new(netlink: Arc<Netlink>, announcements: Arc<AnnouncementQueue>) -> Self {
         Self {
             netlink,
@@ -90,11 +91,13 @@ impl Reach {
         }
     }
 
-    /// Probes whether any machine responds on an interface's network, and whether the host at
-    /// `leader` does. The IPs in `vips` are not probed.
+    /// Checks whether this host can reach other machines on an interface's network, by sending ARP
+    /// or NDP requests to gateways and neighbours. If `leader` is given, also checks whether the
+    /// host with that IP replies. The IPs in `vips` are never probed.
     ///
-    /// Returns `None` if the interface cannot be probed. Waits up to `within` for replies, and a
-    /// shorter time on top to detect a proxy.
+    /// Waits up to `within` for replies. If `leader` seems to reply, checking that the reply is not
+    /// from an ARP proxy can take up to three quarters of `within` more. Returns `None` if the
+    /// interface cannot be probed.
     pub(crate) async fn probe_network(
         &self,
         interface: &str,

@@ -133,14 +133,19 @@ impl ReachabilityMonitor {
         *lock(&self.shared.ports) = ports.collect();
     }
 
-    /// Returns which machine, if any, has recently replied to probes for all VIPs of a group.
+    /// Returns what kind of machine has recently answered this standby's probes of a group's VIPs:
+    /// one of the group's hosts, an unknown machine, or none. If the VIPs differ, the worst result
+    /// counts.
+    ///
+    /// Returns `None` if the group is not monitored.
     pub(crate) fn answerer(&self, group: &str) -> Option<Answerer> {
         let group = lock(&self.shared.groups).get(group)?.upgrade()?;
         Some(lock(&group.watch).answerer(clock::now()))
     }
 
-    /// Waits until some group's VIP replies to this standby's probes after having had no known
-    /// responder. [`answerer`](Self::answerer) then tells what replied.
+    /// Waits until the VIPs of any group start to answer this standby's probes, either for the
+    /// first time or after a silence. Call [`answerer`](Self::answerer) to learn what kind of
+    /// machine answered.
     pub(crate) async fn first_answer(&self) {
         self.shared.first_answer.notified().await;
     }
@@ -278,8 +283,11 @@ impl Shared {
         }
     }
 
-    /// Returns the duration of a full cycle through all VIPs, and this host's probes for the next
-    /// second. Returns `None` if no VIP of this family is being probed.
+    /// Schedules the probes that this host must send in the second that starts at `from`. It covers
+    /// the IPv4 VIPs if `is_v4` is set, and otherwise the IPv6 VIPs.
+    ///
+    /// Returns how long it takes until every VIP has had its turn, and the scheduled probes.
+    /// Returns `None` if there is nothing to probe.
     fn plan(
         &self,
         is_v4: bool,

@@ -42,12 +42,13 @@ pub(crate) struct SharedKernel {
 }
 
 impl SharedKernel {
-    /// Opens the netlink connection and the packet sockets on the current tokio runtime.
+    /// Opens the netlink connection, the packet socket and, if enabled, the nftables rules. Must be
+    /// called on the tokio runtime that will run the VIP tasks.
     ///
     /// # Errors
     ///
     /// - [`Error::Permission`] if the process lacks `CAP_NET_RAW`.
-    /// - [`Error::Refused`] if the kernel refuses for another reason.
+    /// - [`Error::Refused`] if the kernel refuses a socket for another reason.
     pub(crate) fn open(
         options: AddressOptions,
         kernel_lease: KernelLease,

@@ -1,8 +1,10 @@
-//! Applier: in Patroni mode, adopts a VIP that vip-manager has added, without removing it.
+//! Applier: in Patroni mode, takes over a VIP that vip-manager has added, without interrupting its
+//! traffic.
 //!
-//! The VIP is given a lifetime and our protocol ID in place. From then on, the VIP task refreshes
-//! or removes it like any other. This is needed because vip-manager leaves its VIP behind when it
-//! stops. A daemon in election mode never adopts a VIP in this way.
+//! vip-manager leaves its VIP on the interface when it stops. This module updates that address in
+//! place: it sets a lifetime (`valid_lft`), and tags the address as ours (`IFA_PROTO`). From then
+//! on, the daemon refreshes or removes it like a VIP that it added itself. A daemon that runs its
+//! own election never does this.
 
 use std::iter;
 use std::net::IpAddr;
@@ -14,13 +16,16 @@ use vip_store::text::shell_word;
 
 use crate::config::Vip;
 
-/// Returns the interface on which another program's copy of the VIP can be adopted, if there is
-/// one. `named` are the IPs of Patroni's members.
+/// Checks whether another program, normally vip-manager, has already added the VIP, so that this
+/// daemon can take it over. Returns the interface if so.
+///
+/// `named` are the IPs that Patroni lists for its members. Such an IP is a host's own address, and
+/// is never taken over.
 ///
 /// # Errors
 ///
-/// Fails if the copy may be the host's own address. The message gives the reason and the manual
-/// fix.
+/// Fails if the existing address is unsafe to take over, for example because it may be this host's
+/// own IP. The message says why, and how to fix that manually.
 pub(crate) fn find(tables: &Tables, vip: &Vip, named: &[IpAddr]) -> Result<Option<Link>, String> {
     let Some(link) = tables.link(&vip.interface) else {
         return Ok(None);
@@ -129,12 +134,12 @@ pub(crate) async fn is_needed(netlink: &Netlink, vip: &Vip) -> bool {
     found.is_ok_and(|found| found != Ok(None))
 }
 
-/// Adopts another program's copy of the VIP, and gives it `lifetime`. Returns whether there was one
-/// to adopt.
+/// Takes over the VIP if another program has already added it to the interface, by setting its
+/// `valid_lft` to `lifetime`. Returns whether there was such an address.
 ///
 /// # Errors
 ///
-/// Those of [`find`], or the kernel's error.
+/// Fails if [`find`] judges the address unsafe to take over, or if the kernel returns an error.
 pub(crate) async fn take_over(
     netlink: &Netlink,
     vip: &Vip,

@@ -49,11 +49,11 @@ pub trait Kernel: Send {
     /// Reads the state of the interface and of the VIP.
     fn observe(&mut self) -> impl Future<Output = Result<Observed, String>> + Send;
 
-    /// Returns two facts about the VIP's interface:
+    /// Returns whether the VIP's interface also had a regular (non-VIP) address of the same IP
+    /// version, at the last [`observe`](Self::observe).
     ///
-    /// - whether it had a regular IP address of this host, as opposed to a VIP, at the last
-    ///   [`observe`](Self::observe);
-    /// - the carrier delay that is configured for it.
+    /// The result includes the option `carrier-delay`, because a leader tolerates the loss of that
+    /// address for at least that long.
     fn own_address(&self) -> OwnAddress;
 
     /// Performs one step, such as adding or removing the VIP, and returns its result.

@@ -104,9 +104,10 @@ impl UnmarkedAddress {
         self.own.as_ref().map(identity) == Some(identity(address))
     }
 
-    /// Notes that our request to add the VIP may have succeeded. If the VIP has appeared at the
-    /// next read of the interface, it then counts as ours, even if the kernel's response or
-    /// notification was lost.
+    /// Notes that our request to add the VIP may have succeeded.
+    ///
+    /// If the next read of the interface shows the VIP as a /32 or /128 with a short lifetime, it
+    /// then counts as ours. That works even if the kernel's response or notification was lost.
     pub(super) fn added(&mut self) {
         self.is_added = true;
     }

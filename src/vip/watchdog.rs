@@ -21,10 +21,12 @@ use vip_core::vip::watchdog::{Watchdog, mute_at};
 use crate::status::counters::AddressCounters;
 use crate::vip::fence::AddressFence;
 
-/// The longest interval between two writes of the remaining lease time to nftables.
+/// The remaining lease time is written to nftables at least this often, even if the lease has not
+/// changed.
 ///
-/// The write is repeated even if the lease has not changed. nftables offers only a coarse set of
-/// timeouts, and even the largest of them can run out before a long lease ends.
+/// Our nftables rules support only a fixed list of timeouts, up to 15 s, so the remaining time is
+/// rounded down. Without another write, nftables could drop the VIP's packets before the lease has
+/// expired.
 const RENEWAL_PAUSE: Duration = Duration::from_secs(1);
 
 /// A group's VIPs, with the fence and the channels to and from its VIP task.
@@ -44,9 +46,10 @@ impl Watched {
         loop {
             let desired = *desired_rx.borrow_and_update();
             let is_done = mute_at(&desired).is_some_and(|end| self.mute_at(end));
-            // Publish the new state, but do not wake the VIP task if only the lease was extended
-            // and nftables is already updated. Waking it would cost more than the update, and it
-            // wakes on its own before the last lease that it saw expires.
+            // Publish the new desired state to the task that manages the VIPs. Do not wake that
+            // task if the lease was merely extended and nftables already has the new expiry, since
+            // waking it would cost more than the nftables update did. The task still wakes in time,
+            // because it has set a timer for before the old expiry.
             self.desired_tx.send_if_modified(|last| {
                 let last = std::mem::replace(last, desired);
                 last.version != desired.version || last != desired && !is_done

@@ -38,12 +38,15 @@ pub enum Freshness {
     Recent,
 }
 
-/// The store operations used by `status`, `doctor` and the commands that move the VIP. Consul and
-/// etcd each implement this trait.
+/// The store operations used by `status`, `doctor` and the commands that move the VIP. There is one
+/// implementation for Consul and one for etcd.
 ///
-/// A `group` argument is the group's trigger key, and a `host` argument is the host's trigger value
-/// (its name in the group). Each request to the store ends within `timeout`. Every error is a
-/// [`Failure`]; the methods document only the failure kinds that have a special meaning.
+/// In all methods:
+///
+/// - `group` is the group's name, which is also the key of its lock (the option `trigger-key`).
+/// - `host` is the host's name in the group (the option `trigger-value`).
+/// - `timeout` limits each request to the store.
+/// - Every error is a [`Failure`]. Only the failure kinds with a special meaning are documented.
 #[expect(async_fn_in_trait, reason = "a command runs on one thread")]
 pub trait Admin {
     /// Reads the lock of a group.
@@ -249,9 +252,11 @@ pub trait Admin {
         edit_all(self, &format!("drain {host}"), &edits, timeout).await
     }
 
-    /// Drains a host in all its groups, with one host-wide key. `stand_ins` are the hosts expected
-    /// to lead in its place: if one of them already has a host-wide drain, fails with `Changed` and
-    /// writes nothing.
+    /// Bars a host from leading any of its groups (a drain), by writing a single key.
+    ///
+    /// `stand_ins` are the hosts that are expected to lead instead. If one of them is already
+    /// drained in the same way, no host might be left to lead. The call then fails with `Changed`,
+    /// and writes nothing.
     async fn drain_everywhere(
         &self,
         host: &str,
@@ -284,10 +289,10 @@ pub trait Admin {
         edit_all(self, &activity, &[edit], timeout).await
     }
 
-    /// Records in each of `groups` that the host belongs to the group.
+    /// Adds the host to the list of known hosts (`<group>/hosts/`) of each of `groups`.
     ///
-    /// Rewriting an existing record has a second effect. A host that has repeatedly failed to keep
-    /// the VIP lets other hosts lead first for a while, and the rewrite ends that penalty.
+    /// Calling this for a host that is already listed also ends its hold-down: the time for which
+    /// it lets other hosts lead first, because it has repeatedly failed to keep the VIP.
     async fn enrol(&self, groups: &[&str], host: &str, timeout: Duration) -> Result<(), Failure> {
         let enrol = |&group| Edit::put(group, known_key(group, host), describe_known());
         let edits = Vec::from_iter(groups.iter().map(enrol));
@@ -327,9 +332,9 @@ pub trait Admin {
         is_held: bool,
         timeout: Duration,
     ) -> Result<(), Failure> {
-        // To record that the VIP is no longer served, empty its key instead of deleting it. Hosts
-        // recognise a newly configured VIP only in a group that has at least one such key, so
-        // deleting the last key would disable that check.
+        // If the group no longer serves the VIP, empty the VIP's `held/` key instead of deleting
+        // it. Hosts treat a VIP without a `held/` key as newly configured, but only if the group
+        // has at least one `held/` key. Deleting the last one would turn that detection off.
         let content: &[u8] = if is_held { b"held" } else { b"" };
         let key = held_key(group, address);
         self.write_or_delete(group, &key, Some(content), timeout)

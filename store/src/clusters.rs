@@ -108,8 +108,12 @@ impl Clusters {
         }
     }
 
-    /// Waits until the initial cluster identity queries show whether this endpoint may be used, but
-    /// no longer than `FIRST_WAIT` after the first call.
+    /// Waits until it is known whether the endpoint with index `number` belongs to the right store
+    /// cluster.
+    ///
+    /// At startup, every endpoint is asked which cluster it belongs to. This returns once all those
+    /// queries have ended, or once this endpoint has answered and one cluster has a majority. It
+    /// gives up `FIRST_WAIT` after the first call.
     pub(crate) async fn first_answers(&self, number: usize) {
         let until = *self.first_queried_at.get_or_init(Instant::now) + FIRST_WAIT;
         while Instant::now() < until {

@@ -29,9 +29,11 @@ pub trait Connection: Clone + Send + Sync + 'static {
     /// The endpoints and credentials of a configuration, ready for use.
     type Access: Send + 'static;
 
-    /// Adds a group, and returns its store client. `previous` is the session left by the previous
-    /// daemon process. At startup, all groups must be added before any of them makes a call, so
-    /// that several groups can adopt the same session.
+    /// Registers a group with this connection, and returns the group's store client.
+    ///
+    /// `previous` is the session that the previous daemon process used for this group. Several
+    /// groups may have shared that session. For all of them to take it over, register every group
+    /// at startup before any of them makes a call.
     fn bind(
         &self,
         settings: BindingSettings,
@@ -86,8 +88,9 @@ pub trait Connection: Clone + Send + Sync + 'static {
     fn spawn(&self, work: impl Future<Output = ()> + Send + 'static);
 }
 
-/// A group's store client that refuses new writes once the trigger key is known to belong to
-/// another program.
+/// A group's store client that protects other programs' data. Once the key that the group competes
+/// for turns out to belong to another program, such as Patroni, the client allows only writes that
+/// undo its own earlier ones.
 pub trait GuardedStore: Store {
     /// Waits until the trigger key turns out to belong to another program, and returns the error
     /// message for the operator. The caller must then stop the group.
@@ -104,8 +107,10 @@ pub struct BindingSettings {
     pub value: String,
     /// The TTL of the session.
     pub ttl: Duration,
-    /// How long the other hosts should wait before taking over if this host fails as leader. A
-    /// different delay that this host has published in the `voters` key takes precedence.
+    /// How long the other hosts should wait before taking over if this host fails as leader.
+    ///
+    /// As leader, this host can override the value, by publishing a different delay in the group's
+    /// `voters` key.
     pub lock_delay: Duration,
     /// The lock-delay that the store itself enforces after the session is invalidated.
     pub session_lock_delay: Duration,
@@ -114,22 +119,22 @@ pub struct BindingSettings {
     pub check_id: Option<String>,
     /// The priority as a candidate; higher is better.
     pub priority: i32,
-    /// The address at which this host listens for the leader's heartbeats; `None` if it does not
-    /// listen.
+    /// The address at which this host receives the leader's heartbeats, or `None` if it receives
+    /// none.
     ///
-    /// This address is published in the host's candidate key in the store. Code that changes the
-    /// address must also trigger a rewrite of that key.
+    /// Other hosts learn the address from the key in which this host registers as a candidate. So
+    /// code that changes the address must also have that key rewritten.
     pub contact: watch::Receiver<Option<Contact>>,
     /// The TTL of the daemon's liveness check: the session ends this long after the last
     /// [`PassLivenessCheck`](vip_core::election::call::Call::PassLivenessCheck). `None` if there is
     /// no liveness check.
     pub liveness_ttl: Option<Duration>,
-    /// This host's machine ID, or `None` if vouching is disabled. Vouching lets peers keep a leader
-    /// in place while the store is unreachable.
+    /// This host's machine ID. It is set only if vouching is enabled, by which peers let a leader
+    /// keep the VIP while the store is unreachable.
     ///
-    /// With vouching, a leader can lose its session and still have the VIP. So if this field is
-    /// set, the store is told to keep the trigger key when the session ends, which lets that leader
-    /// reacquire the lock.
+    /// Setting it also changes how sessions are created: Consul keeps their keys when they end,
+    /// instead of deleting them. A leader that has kept the VIP through an outage may have lost its
+    /// session, and needs the lock's key to reacquire the lock.
     pub machine: Option<MachineId>,
     /// Whether this host is a witness, which only extends the leader's lease and never leads.
     pub witness: bool,
@@ -194,8 +199,10 @@ impl Default for Published {
 pub struct LockToConfirm {
     /// The trigger key.
     pub key: Arc<str>,
-    /// Receives the lock's state as read from the store, and the time of that read. It is set only
-    /// if the lock turns out to be abandoned (free, but not cleanly released).
+    /// The output of the request, which `confirm_abandoned` fills in: the lock's state, and when it
+    /// was read.
+    ///
+    /// It stays empty unless the lock is abandoned, which means free but not cleanly released.
     pub confirmation: Arc<OnceLock<ConfirmedLock>>,
 }
 

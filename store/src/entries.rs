@@ -59,8 +59,11 @@ const MAX_VOTERS: usize = 160 * 1024;
 /// The longest report of a host that is read, in bytes.
 pub const MAX_REPORT: usize = 4096;
 
-/// The upper limit for the wait that a leader can impose through its `voters` key. After that
-/// leader is lost, hosts that the key does not name must wait this out before they take over.
+/// The longest `unlisted_wait` that is accepted from a group's `voters` key; larger values are
+/// capped.
+///
+/// That key lists the peers that can extend the leader's lease. If the leader is lost, a host that
+/// is not listed must wait for `unlisted_wait` before it takes over.
 const MAX_UNLISTED_WAIT: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// The maximum length of the `since` timestamp in a voter list, in bytes.
@@ -353,7 +356,8 @@ fn member(value: &str, entry: &Entry) -> Result<Member, String> {
     })
 }
 
-/// The content of a candidate's or a witness's entry.
+/// The parsed key by which a host registers in a group: either as a candidate for leader, or as a
+/// witness, which only extends the leader's lease. Both have the same format.
 struct CandidateRead {
     candidate: Candidate,
     vips: Vec<IpAddr>,
@@ -390,11 +394,11 @@ fn candidate(value: &str, session: SessionId, entry: &Entry) -> Result<Candidate
     })
 }
 
-/// Parses the `voters` key, in which the leader names the peers that can extend its lease. Also
-/// returns that leader's VIPs, and the parse error, if any.
+/// Parses the `voters` key, in which the leader lists the peers that can extend its lease. Returns
+/// the list, the VIPs that the leader has recorded in the key, and the parse error, if any.
 ///
-/// A malformed key is treated as naming no hosts. That is the safe choice: hosts that are not named
-/// wait until the last leader has certainly given up the VIP.
+/// A malformed key yields an empty list. That is safe, because a host that is not listed waits
+/// longest before a takeover: until the last leader has certainly given up the VIP.
 fn voters(entry: &Entry) -> (VotersRead, Vec<IpAddr>, Option<String>) {
     let (wire, problem) = match parse::<WireVoters>(entry, MAX_VOTERS) {
         Ok(wire) => (wire, None),

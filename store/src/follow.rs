@@ -15,8 +15,10 @@ pub struct Key {
     pub index: u64,
 }
 
-/// Reads the keys of another program, such as Patroni. A missing key yields `Ok(None)`, whereas a
-/// key that the client may not read yields an error.
+/// Read-only access to the keys of another program, such as Patroni.
+///
+/// A missing key yields `Ok(None)`. A key that the client may not read yields an error, so the two
+/// cases cannot be confused.
 pub trait Reader: Sync {
     /// Reads a key linearizably: returns the state that it had at some instant between the request
     /// and the response.
@@ -35,7 +37,8 @@ pub trait Reader: Sync {
         timeout: Duration,
     ) -> impl Future<Output = Result<u64, Failure>> + Send;
 
-    /// Returns a recent state of the key.
+    /// Reads `key` for a caller that can tolerate a slightly outdated value. Use `confirm_key` if
+    /// the value must be current.
     fn read_key(
         &self,
         key: &str,

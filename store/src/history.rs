@@ -83,17 +83,18 @@ pub enum Event {
 #[derive(Default)]
 pub(crate) struct Requesters {
     pub(crate) drain: Option<String>,
-    /// Who last requested a switchover, as a pair of the request's store index and the user's name.
+    /// The last switchover request whose author is known, as
+    /// `(store index of the request, user name)`.
     ///
-    /// Requests that were written manually or by version 0.8 record no user, so this may describe
-    /// an older request. Compare the index before attributing a request to this user.
+    /// A newer request may exist, since requests written manually or by version 0.8 record no
+    /// author. So attribute a request to this user only if its store index matches.
     pub(crate) switchover: Option<(u64, String)>,
 }
 
 /// How the previous leader stopped leading, as observed by the new leader.
 ///
-/// The variants are ordered from least to most informative. If several apply, the history records
-/// the most informative one.
+/// A new leader may observe several of these. The history records the most informative one, so the
+/// variants are ordered from least to most informative.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum PreviousEnd {
     #[default]
@@ -129,9 +130,11 @@ pub struct History {
     ended: Option<(String, Option<String>)>,
 }
 
-/// The JSON format of a history. Names and causes repeat, so they are stored once in `texts`. Each
-/// move is a Unix time in milliseconds, followed by the indexes of its `from`, `to` and `cause` in
-/// `texts`.
+/// The JSON format in which a group's history of leader changes is stored.
+///
+/// Host names and causes repeat, so each is stored only once, in `texts`. An item of `moves` is
+/// `(time, from, to, cause)`. The time is in Unix milliseconds, and the other three are indexes
+/// into `texts`.
 #[derive(Default, Serialize, Deserialize)]
 struct Wire {
     texts: Vec<String>,
@@ -267,6 +270,8 @@ impl History {
     /// Finds where to insert a change of leader that is reported late: `host` became the leader at
     /// time `at`. Returns the position of the first newer entry, or `None` if the change belongs at
     /// the end.
+    ///
+    /// The change is never placed before an entry in which the same host became the leader.
     fn successor(&self, host: &str, at: &str) -> Option<usize> {
         let moves = self.moves.iter().enumerate().rev();
         let later = moves.take_while(|(_, moved)| moved.to != host && *moved.at > *at);
@@ -311,9 +316,10 @@ impl History {
         );
     }
 
-    /// Records that `leader` was replaced because it stopped responding at `since`. The cause is
-    /// added to the first move away from that host after `since`. That need not be the latest move,
-    /// since the host may lead again by now.
+    /// Records that `leader` lost the leadership because it stopped responding at time `since`.
+    ///
+    /// This is added as the cause of the first history entry after `since` in which another leader
+    /// replaced it. That need not be the latest entry, since the host may lead again by now.
     fn depose(&mut self, leader: &str, since: &str) {
         let mut later = self.moves.iter_mut().filter(|moved| *moved.at > *since);
         match later.find(|moved| moved.from.as_deref() == Some(leader)) {

@@ -41,9 +41,11 @@ struct State<G> {
     classes: Vec<Arc<G>>,
     waiting: BTreeMap<Ticket, oneshot::Sender<Outcome>>,
     next_id: u64,
-    /// The groups that have been removed from this process, but may still need to clean up in the
-    /// store. Their keys may be attached to a session that other groups keep using, and must be
-    /// detached from it.
+    /// The groups that were removed from this process, but whose state must be kept until they have
+    /// cleaned up in the store.
+    ///
+    /// A removed group's keys may be held by a session that other groups still use. They would stay
+    /// locked unless the group detaches them from that session.
     departed: Vec<LocalGroupId>,
     /// Whether a task has been spawned that will send the requests that are due.
     sending: bool,

@@ -112,7 +112,8 @@ pub trait Backend: Clone + Send + Sync + 'static {
         timeout: Duration,
     ) -> impl Future<Output = Vec<Outcome>> + Send;
 
-    /// Carries out a call that does not read, change or watch keys.
+    /// Carries out a call that concerns a session or the daemon's liveness check, such as creating
+    /// or renewing a session. Calls that concern keys go to `read`, `change` and `watch`.
     fn call(
         &self,
         group: &Self::Group,
@@ -138,21 +139,21 @@ pub trait Group: Send + Sync + 'static {
     /// session can serve both.
     fn can_share_session(&self, other: &Self) -> bool;
 
-    /// Called when this group needs a store session of its own, because it cannot share one with
-    /// any existing group. It becomes the first member of a new class, which is a set of groups
-    /// that share a session.
+    /// Called when this group cannot share a store session with any existing group, and so starts a
+    /// new "class": a set of groups that share one session and one liveness check.
     ///
-    /// `earlier` is the number of existing classes whose first member had the same trigger key. A
-    /// backend can use it to give each class's liveness check a distinct name.
+    /// `earlier` is the number of existing classes that were started by a group with the same name.
+    /// A backend can use it to give each class's liveness check a unique name.
     fn begins_class(&mut self, earlier: usize);
 
     /// Called when `other` joins a set of groups that share a session. `self` is the first group of
     /// that set, whose liveness check serves them all.
     fn add_to_class(&self, other: &Self);
 
-    /// Called when the group `other` stops sharing a store session.
+    /// Called when the group `other` is removed from a set of groups that share a session. This
+    /// undoes `add_to_class`.
     ///
-    /// `self` is the group for which that session was first set up, and whose liveness check serves
-    /// all groups that share it. `self` and `other` may be the same group.
+    /// `self` is the first group of that set, whose liveness check serves them all. It may be the
+    /// same group as `other`.
     fn remove_from_class(&self, other: &Self);
 }

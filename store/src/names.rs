@@ -53,9 +53,11 @@ struct Known {
     problem: Option<String>,
     begun_at: Option<Instant>,
     in_flight: bool,
-    /// The start of the current period without a response. If that period gets too long,
-    /// `record_request` switches to the host's next IP address. Both a response and such a switch
-    /// restart the period.
+    /// When the IP address in use last answered a request, or when we started to use it, whichever
+    /// is later.
+    ///
+    /// If that is too long ago, `record_request` switches to the next IP address that the name
+    /// resolves to.
     answered_at: Option<Instant>,
 }
 

@@ -51,8 +51,10 @@ pub struct Pool {
 #[derive(Clone)]
 pub struct Connections {
     pub client: Client,
-    /// True if the old connections kept failing, and the pool has just replaced them with these.
-    /// Only the one request that triggered the replacement sees `true`.
+    /// Whether the pool has just created this HTTP client, because requests on the previous one
+    /// kept failing.
+    ///
+    /// It is true only for the one caller of `Pool::connections` that triggered the switch.
     pub(crate) are_replaced: bool,
     record: Arc<Mutex<Record>>,
 }
@@ -67,10 +69,11 @@ struct Record {
     recovery: Option<Arc<Notify>>,
 }
 
-/// A drop guard that tracks one request in flight, so that the pool can detect broken connections.
+/// A drop guard for one request in flight, by which the pool detects a broken HTTP client.
 ///
-/// Dropping it counts as a failure, unless some request on the same connections has succeeded since
-/// this request was sent.
+/// Dropping the guard counts as a failed request, unless any request on the same client has
+/// succeeded since the guard was created. So report a success with `Connections::served` before
+/// dropping the guard.
 pub struct Waiting(Option<(Instant, Arc<Mutex<Record>>)>);
 
 impl Pool {

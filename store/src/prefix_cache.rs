@@ -197,10 +197,12 @@ impl<C: Clone + PartialEq> PrefixCache<C> {
         self.falls
     }
 
-    /// Applies a listing to the next batch of groups, and returns whether all groups are done. The
-    /// caller must repeat the call until then, and must not start another update in between.
+    /// Updates the next `STEP` groups in the cache from `update`, the result of a recursive read of
+    /// the prefix. Returns true once all groups are done.
     ///
-    /// A listing that is older than the cache is ignored, unless it comes from the raft leader.
+    /// Call this repeatedly until it returns true, and start no other update in between.
+    ///
+    /// A read that is older than the cache is ignored, unless it came from the raft leader.
     pub(crate) fn step<L: ListedKey<Content = C>>(&mut self, update: &mut Update<'_, L>) -> bool {
         let index = update.index;
         let fell = index < self.index;

@@ -2,9 +2,11 @@
 
 use std::time::Duration;
 
-/// A host publishes in the store why it cannot lead. If only the wording of that reason changes,
-/// the host republishes it at most this often. The reason may quote a health check's output, which
-/// can differ on every run.
+/// The minimum interval at which a host republishes why it cannot lead, if only the wording of the
+/// reason has changed.
+///
+/// The reason may quote a health check's output, which can differ on every run. Without this limit,
+/// each run would cause a write to the store.
 const REWORDED_AFTER: Duration = Duration::from_secs(10);
 
 /// Returns whether a host must republish its reason for being unable to lead. `written` is the

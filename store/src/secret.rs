@@ -26,7 +26,7 @@ pub enum TokenFileError {
     /// The file contains more than the secret.
     #[error("contains {what}; write only the value into the file")]
     NotBare {
-        /// The format that the file seems to have.
+        /// What the file contains instead of the bare secret, such as "a NAME=value assignment".
         what: &'static str,
     },
     /// The secret has more than one line, or characters that are not printable ASCII.

@@ -4,8 +4,8 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
-/// The most entries that we accept from the store's list of servers. No working Consul or etcd
-/// cluster is this large.
+/// How many entries of the store's server list are used at most; further ones are ignored. No
+/// working Consul or etcd cluster is this large.
 pub(crate) const MAX_SERVERS: usize = 64;
 
 #[derive(Clone, Debug, PartialEq, Eq)]

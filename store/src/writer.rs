@@ -44,7 +44,8 @@ pub struct Writer<'a> {
 }
 
 impl<'a> Writer<'a> {
-    /// Captures this host's current settings and state for writing `change`.
+    /// Collects the data about this host that is needed to write `change` to the store, such as its
+    /// name, its priority and its current heartbeat address.
     pub(crate) fn of(
         settings: &'a BindingSettings,
         published: &'a Published,
@@ -95,9 +96,11 @@ pub(crate) struct Texts {
     pub(crate) entry_key: String,
     pub(crate) request_key: String,
     pub(crate) voters_key: String,
-    /// A further key that the change checks, writes or deletes; empty if there is none. In a
-    /// handover it is the successor's key below `candidates/`, and in a takeover the old leader's.
-    /// When a member is registered or removed, it is that host's key below `members/`.
+    /// The key of the host that the change affects, if it needs one; otherwise empty.
+    ///
+    /// - In a handover: the successor's key under `candidates/`.
+    /// - In a takeover: the old leader's key under `candidates/`.
+    /// - When a member is registered or removed: that host's key under `members/`.
     pub(crate) other_key: String,
     /// The content to write: an entry, a voter list or the trigger key's value. Empty if the change
     /// needs none.

@@ -27,9 +27,11 @@ pub(super) struct Request {
 #[derive(Clone, Copy)]
 pub(super) struct AppliedLifetime {
     pub(super) lifetime: Lifetime,
-    /// Whether this lifetime follows the option `address-lifetime`, and so may outlast the lease.
-    /// That is safe only while nftables drops an expired VIP's packets, so the lifetime must be
-    /// shortened if those rules are lost.
+    /// Whether the option `address-lifetime` was applied, so that the VIP may stay on the interface
+    /// after the leader's lease expires.
+    ///
+    /// Such a long lifetime is safe only while our nftables rules drop an expired VIP's packets. If
+    /// those rules are lost, the lifetime must be shortened.
     pub(super) needs_fence: bool,
     at: Timestamp,
 }
@@ -71,8 +73,9 @@ impl Request {
             && given.needs_fence == self.chosen().is_some()
     }
 
-    /// Returns a point in time: a lease that expires before it needs no refresh of the VIP's
-    /// `valid_lft`.
+    /// Returns the time before which the leader's lease must expire for the VIP's current
+    /// `valid_lft` to be enough. Extending the lease beyond that time requires a refresh of the
+    /// address.
     ///
     /// `given` is the `valid_lft` that was last set. Future leases are assumed to be as long as the
     /// current one.

@@ -1,5 +1,7 @@
-//! Applier: sends a UDP datagram to find out whether any machine has a given IP address. This is
-//! the fallback where ARP or NDP is impossible or not permitted.
+//! Applier: checks whether any machine has a given IP address, by sending a UDP datagram to it.
+//!
+//! This is the fallback for when ARP or NDP requests cannot be sent, because the interface does not
+//! support them or this process lacks the permission.
 
 use std::io::{self, ErrorKind};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};

@@ -1,7 +1,8 @@
-//! Applier: finds out by ARP or NDP which machine has a VIP.
+//! Applier: sends ARP or NDP requests to find out which machine has a VIP.
 //!
-//! A host does this before it becomes the first leader that its group has ever had, and so do the
-//! commands `doctor` and `failover`. [`Answered`] tells a real holder from an ARP or NDP proxy.
+//! The daemon uses this to check that a VIP is free, for example before a new group's first
+//! election. The commands `doctor` and `failover` use it too. An ARP or NDP proxy replies without
+//! having the VIP, so [`Answered`] is used to filter out such replies.
 
 use std::net::IpAddr;
 use std::time::Duration;
@@ -27,9 +28,11 @@ pub(super) const COMMAND_TRIES: u32 = 3;
 /// The purpose of a probe, which determines its rate limit, retries and strictness.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ProbeMode {
-    /// Before a new group gets its first leader, a host checks that no other machine uses the VIP.
-    /// This mode is for the first such probe. It has a rate limit separate from `Routine`, so that
-    /// repeated probes do not delay it.
+    /// A check by the daemon that a VIP is unused, for which a delay would hold something up.
+    /// Examples are the first check before a new group elects a leader, and the check during a
+    /// reload.
+    ///
+    /// It has a different rate limit than `Routine`, so it does not queue behind repeated checks.
     Urgent,
     /// A repeated check that a VIP is unused, while this host waits to lead a group that has never
     /// had a leader.
@@ -86,12 +89,13 @@ impl ProbeSender {
             return Ok(None);
         }
         let [first, second] = far_from(address, &is_vip);
-        // Detect proxy ARP or NDP by asking for two unrelated IPs. A machine that replies for both
-        // is a proxy, and its reply for the VIP is ignored.
+        // Detect ARP or NDP proxies by asking for two unrelated IPs. A machine that replies for
+        // both is a proxy, and its reply for the VIP is ignored.
         //
-        // That could hide a proxy that also has the VIP configured on itself. Only an ARP probe
-        // from 0.0.0.0 reveals such a machine. `Strict` mode must not miss it, so in that mode,
-        // test for proxies only if that probe was sent (`probes`).
+        // But a proxy may also really have the VIP. Only an ARP probe from 0.0.0.0 shows that,
+        // because a mere proxy ignores it. `Strict` mode must never overlook a machine that has the
+        // VIP. So it skips the two unrelated IPs unless it has sent an ARP probe from 0.0.0.0,
+        // which it cannot do for IPv6.
         let should_probe = |other| !is_vip(other) && (probes || mode != ProbeMode::Strict);
         let (for_own, for_first, for_second) = tokio::join!(
             send_probe(

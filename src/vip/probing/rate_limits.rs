@@ -22,16 +22,18 @@ pub(in crate::vip) const ARP_GAP: Duration = Duration::from_millis(1100);
 const NDP_GAP: Duration = Duration::from_millis(20);
 
 pub(super) struct ProbeRateLimits {
-    /// The rate limit for probes at startup and from CLI commands. It equals that for
-    /// announcements.
+    /// The rate limit for probes that must not be delayed, such as those at startup and from CLI
+    /// commands. It allows the same rate as the limit for gratuitous ARP.
     pub(super) urgent: ProbeRateLimit,
     /// The rate limit for the ping by which a standby checks, before a takeover, that the old
     /// leader no longer has the VIP. The first 100 pings go out at once, since at most that many
     /// groups can be configured for a fast failover. Further pings follow at one per millisecond.
     pub(super) takeover: ProbeRateLimit,
-    /// The rate limit for probes that may repeat for days, while this host waits for another
-    /// machine to give up a VIP. That happens before a group's first election, and on a leader that
-    /// has left out a VIP because it is in use.
+    /// The rate limit for probes that check whether another machine has given up a VIP yet. They
+    /// may repeat for days, in two situations:
+    ///
+    /// - A new group cannot elect its first leader, because its VIP is in use.
+    /// - A leader has not added one of its VIPs, because that VIP is in use.
     pub(super) routine: ProbeRateLimit,
     /// The rate limit for rechecking a VIP's previous holder, which may also repeat for days.
     pub(super) recheck: ProbeRateLimit,

@@ -1,4 +1,5 @@
-//! Applier: sends a single ARP, NDP or ping probe, and collects the replies.
+//! Applier: sends one ARP request, IPv6 neighbour solicitation or ping to the network, and collects
+//! the replies.
 
 use std::collections::VecDeque;
 use std::net::IpAddr;

@@ -40,8 +40,11 @@ impl<'a> Edit<'a> {
         }
     }
 
-    /// Returns an edit that drains `host`, unless one of `stand_ins` (the hosts expected to lead in
-    /// its place) is drained. `key_of` returns a host's drain key.
+    /// Returns a write that creates the drain key of `host`, which bars the host from leading.
+    /// `key_of` maps a host's name to its drain key.
+    ///
+    /// `stand_ins` are the hosts that are expected to lead instead. The write fails if one of them
+    /// has a drain key too.
     pub(super) fn drain(
         scope: &'a str,
         key_of: impl Fn(&str) -> String,

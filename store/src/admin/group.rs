@@ -29,15 +29,16 @@ pub struct TriggerKey {
     /// The key's value as text, which is what the separate vip-manager daemon reads as the leader's
     /// name. Empty if there is no value.
     pub value: String,
-    /// `Some` if the trigger key is a plain key rather than a lock (on Consul, if it lacks the lock
-    /// flag), whether or not a session holds it.
+    /// Set if the key exists but was not written as a lock, for example by `consul kv put`. On
+    /// Consul, this depends only on the key's `Flags`, so it is set even if a session holds the
+    /// key.
     pub regular: Option<RegularKey>,
 }
 
 /// Describes, for error messages, a trigger key that is a plain key rather than a lock.
 #[derive(Clone, Debug)]
 pub struct RegularKey {
-    /// What shows that the key is not a lock, such as `flags 0` or `without a lease`.
+    /// How the key differs from a lock, such as `flags 0` on Consul, or `without an etcd lease`.
     pub difference: String,
     /// What a lock would have instead, such as Consul's lock flag.
     pub expected_for_lock: String,
@@ -91,7 +92,7 @@ pub struct Attribution {
     /// The user and the host that ran the command.
     #[serde(default)]
     pub by: String,
-    /// The time of the command, in RFC 3339.
+    /// When the drain or switchover was requested, in RFC 3339 format.
     #[serde(default)]
     pub since: String,
 }

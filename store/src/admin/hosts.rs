@@ -44,11 +44,12 @@ pub struct Instance {
     pub since: Option<String>,
     /// Why the daemon cannot lead; `None` if it reports no reason or an empty one.
     pub not_leading: Option<NotLeadingReason>,
-    /// Whether the daemon is alive according to Consul: neither its liveness check nor its node's
-    /// `serfHealth` check is critical.
+    /// Whether the daemon is alive. On etcd this is always true, since a dead daemon's record
+    /// expires.
     ///
-    /// The liveness check alone would not be enough, because it keeps its last state when the node
-    /// becomes unreachable.
+    /// On Consul, it is false if the daemon's TTL check or its node's `serfHealth` check is
+    /// critical. The TTL check alone would not be enough, because it keeps its last state when the
+    /// node becomes unreachable.
     pub alive: bool,
 }
 
@@ -112,9 +113,12 @@ impl Instance {
         })
     }
 
-    /// Parses the service ID into the host's name and the service's number. The number is 1 unless
-    /// the daemon has registered further services for the same group. Returns `None` if the service
-    /// does not belong to the group with trigger key `key`.
+    /// Extracts the host's name and a sequence number from the service ID. Returns `None` if the
+    /// service does not belong to the group named `key`.
+    ///
+    /// The ID is normally `vip-elector/<key>/<host>`, which yields the number 1. If a daemon
+    /// registers a second service for the same group, its ID is `vip-elector/<key>#2/<host>`, and
+    /// so on.
     pub fn host_of(&self, key: &str) -> Option<(&str, usize)> {
         let rest = self.id.strip_prefix(LIVENESS_SERVICE)?.strip_prefix('/')?;
         let rest = rest.strip_prefix(key)?;

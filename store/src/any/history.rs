@@ -32,11 +32,14 @@ impl AnyAdmin {
         Ok(all)
     }
 
-    /// Appends a host's events to the histories of up to [`OPERATIONS`] groups.
+    /// Adds events, such as becoming the leader, to the leader histories of up to [`OPERATIONS`]
+    /// groups.
     ///
-    /// Each item of `updates` is a trigger key, a trigger value and the events. `groups` is the number
-    /// of groups in the process, which limits the size of each history. A result is `Changed` if
-    /// another host has written that history concurrently.
+    /// Each item of `updates` is `(group name, host name, events)`. `groups` is the total number of
+    /// groups in this process; the more there are, the shorter each history is kept.
+    ///
+    /// Returns the updated history for each item. An item fails with `Changed` if another host
+    /// wrote that history at the same time.
     pub async fn add_to_histories(
         &self,
         updates: &[(&str, &str, &[Event])],
@@ -150,8 +153,8 @@ impl AnyAdmin {
     }
 }
 
-/// Returns the user named in a drain or switchover-requester key, whose value is an [`Attribution`]
-/// as JSON.
+/// Returns the user who requested a drain or a switchover. `key` is the key that records this, as
+/// an [`Attribution`] in JSON.
 fn author(key: &Key) -> Option<String> {
     let attribution: Attribution = serde_json::from_slice(&key.value).ok()?;
     Some(attribution.by).filter(|by| !by.is_empty())

@@ -51,10 +51,11 @@ impl fmt::Display for Cluster {
     }
 }
 
-/// The state for choosing a store cluster by majority, with one item per configured endpoint, in
-/// order.
+/// Decides which store cluster to trust, if the configured endpoints belong to different ones.
 ///
-/// Each endpoint counts as one vote, normally for the cluster that it reports being part of.
+/// It holds the state of each endpoint, in configuration order. Each endpoint counts as one vote
+/// for its cluster, and the cluster with the most votes wins. A vote for the winner stays even if
+/// its endpoint later moves to another cluster.
 pub(super) struct Votes(Vec<Endpoint>);
 
 #[derive(Clone)]
@@ -127,13 +128,14 @@ impl Votes {
         self.0[number].vote = None;
     }
 
-    /// Updates the stored identities of Consul clusters, after an endpoint has reported `cluster`.
-    /// A Consul cluster is identified by its list of servers, which can change over time.
+    /// Keeps track of a Consul cluster whose servers get replaced. Consul has no cluster ID, so a
+    /// cluster is identified by its list of servers. `cluster` is the list that an endpoint has
+    /// just reported.
     ///
-    /// If a stored list overlaps enough with the new one, it is replaced by the new one. This
-    /// handles servers being replaced one by one. If most endpoints report the new list, all
-    /// endpoints are counted as supporting that cluster. This handles all servers being replaced at
-    /// once.
+    /// - If servers are replaced one by one, the new list overlaps with the old one. Every saved
+    ///   list that still counts as the same cluster is updated to the new list.
+    /// - If all servers are replaced at once, there is no overlap. So once most endpoints report
+    ///   the new cluster, the votes of all endpoints move to it.
     fn follow_servers(&mut self, cluster: &Cluster) {
         let naming = self
             .0

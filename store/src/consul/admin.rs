@@ -46,10 +46,10 @@ impl Admin for Client {
         timeout: Duration,
     ) -> Result<Vec<GroupState>, Failure> {
         let read = Client::read_groups(self, groups, timeout).await?;
-        // Detect a missing ACL permission, since a transaction silently omits keys that the token
-        // may not read. A leader always has a key below the trigger key, so a held lock with
-        // nothing below it is suspicious. Repeat that read as a prefix query, which reports the
-        // missing permission.
+        // A Consul transaction silently omits keys that the token may not read, so check for a
+        // missing permission. A leader always has a key under `<group>/`. If a lock is held but no
+        // such key was returned, read that prefix again with an ordinary query, which fails if the
+        // permission is missing.
         let is_bare = |keys: &GroupKeys| {
             let entry = keys.key.entry.as_ref();
             entry.is_some_and(|key| key.session.is_some()) && keys.below.entries.is_empty()
@@ -189,9 +189,10 @@ impl Admin for Client {
             .zip(edits);
         let indexes = results.map(|(keys, edit)| match keys?.last() {
             Some((_, entry)) => Ok(entry.modify_index),
-            // Consul returned no key for this edit, so the index of the write is unknown. Callers
-            // need that index only when they create a switchover request (`edit.index` is 0). Fail
-            // in that case, and return 0 for all other edits.
+            // Consul's response lists no key for this edit, so the index of the write is unknown. A
+            // caller that creates a switchover request needs that index, so fail in that case. Such
+            // an edit requires its key to be missing, which is written as `Some(0)`. Other callers
+            // ignore the index, and get a dummy value.
             None if edit.index == Some(0) => Err(unavailable(activity, REQUEST_MISSING)),
             None => Ok(0),
         });

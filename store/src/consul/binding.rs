@@ -30,12 +30,15 @@ pub struct ConsulGroup {
     settings: BindingSettings,
     liveness: Option<Liveness>,
     published: Published,
-    /// The Consul node on which this group creates its sessions, learned from a session or from the
-    /// liveness check.
+    /// The name of the Consul node on which this group creates its sessions. It is learned from an
+    /// existing session, or from the daemon's liveness check.
     ///
-    /// Without this cache, a session created through another endpoint would belong to that agent's
-    /// node, and depend on another host's health. The cache is cleared only when the node's agent
-    /// is gone and no session is left on the node.
+    /// By default, Consul creates a session on the node of the agent that receives the request. If
+    /// a request went to another host's agent, the session would end whenever that host fails.
+    /// Naming the node prevents that.
+    ///
+    /// The name is cleared only if Consul reports the node as unknown or failed, or if its agent is
+    /// unreachable while this group has no session.
     session_node: Mutex<Option<String>>,
     /// When Consul last refused a session for an unknown node; `None` once a session was created.
     node_lost_at: Mutex<Option<Instant>>,
@@ -85,10 +88,9 @@ impl ConsulGroup {
                 let deadline = Deadline::within(timeout);
                 let created = self.create(&name, liveness, timeout).await;
                 if let (Err(_), Some(liveness)) = (&created, &self.liveness) {
-                    // Session creation failed, but other hosts should still see why this host
-                    // cannot lead. So update the status in this daemon's Consul service here. The
-                    // usual update happens on each refresh of the liveness check, which does not
-                    // run without a session.
+                    // Publish why this host cannot lead, by updating the daemon's Consul service.
+                    // Normally that happens whenever the service's TTL check is refreshed. But
+                    // there are no refreshes without a session, and creating one has just failed.
                     liveness.update_service(deadline).await;
                 }
                 created.map(Answer::Created)
@@ -172,7 +174,8 @@ impl ConsulGroup {
         })
     }
 
-    /// Parses a listing of the keys below the trigger key, and logs the entries that are ignored.
+    /// Parses the keys under `<group>/`, such as candidates and drains, and logs each invalid key
+    /// that is ignored.
     pub(super) fn group(&self, read: PrefixRead) -> GroupRead {
         let key = &self.settings.key;
         let (group, ignored) = read.group(key);
@@ -222,12 +225,12 @@ impl crate::Group for ConsulGroup {
         self.settings.can_share_session(&other.settings)
     }
 
-    /// Gives this group's Consul liveness service a new name if the default name may still be in
-    /// use. Called when the group needs a session of its own, which later groups may share.
+    /// Makes the ID of this group's Consul service unique. Called when the group cannot share an
+    /// existing session, and so needs its own service and TTL check.
     ///
-    /// `earlier` is how often that has happened before for the same trigger key. Each time, a
-    /// service was registered, and other groups may still share the session that is bound to its
-    /// check.
+    /// A group of the same name may have run in this process before, with other session settings.
+    /// Other groups may still use its session, which depends on its service. `earlier` counts such
+    /// predecessors. If there are any, the ID gets a sequence number.
     fn begins_class(&mut self, earlier: usize) {
         if let Some(liveness) = self.liveness.as_mut().filter(|_| earlier > 0) {
             liveness.rename(&self.settings, earlier + 1);

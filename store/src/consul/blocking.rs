@@ -18,8 +18,11 @@ pub const WATCH_TIMEOUT: Duration = watch_timeout(WATCH_WAIT);
 const SLACK: Duration = Duration::from_secs(1);
 
 impl Request {
-    /// Makes this a blocking read: Consul answers when the data is newer than `index`. It waits no
-    /// longer than `wait`, and only as long as `timeout` allows. With index 0 it answers at once.
+    /// Turns this request into a Consul blocking query, which waits until the data is newer than
+    /// `index`. An `index` of 0 leaves the request non-blocking.
+    ///
+    /// Consul waits for at most `wait`. That time is shortened if the response would otherwise
+    /// arrive after `timeout`.
     pub(super) fn blocking(mut self, index: u64, wait: Duration, timeout: Duration) -> Self {
         if index == 0 {
             return self;

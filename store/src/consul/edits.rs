@@ -45,14 +45,16 @@ impl Client {
     }
 }
 
-/// Returns the transaction for `vip-elector failover --force`.
+/// Returns the transaction for `vip-elector failover --force`, which lets any host take over after
+/// just the lock-delay.
 ///
-/// A leader that has lost its lock may still have the VIP, for as long as its peers extend its
-/// lease. The key `list` names those peers, and the lock's Consul flags point to it. This makes the
-/// other hosts wait longer before taking over. The transaction ends that wait: it deletes `list`,
-/// and resets the flags.
+/// Hosts may otherwise have to wait much longer, because a leader that has lost its lock can keep
+/// the VIP while its peers extend its lease. Those peers are listed in the group's `voters` key,
+/// and the lock's `Flags` field holds the ID of that list. The transaction deletes the `voters`
+/// key, and removes the ID from the lock.
 ///
-/// `index` is the index at which the lock was read; `None` if the lock was missing.
+/// `key` is the lock's key, and `list` is the `voters` key. `index` is the index at which the lock
+/// was read, or `None` if the lock was missing.
 pub(super) fn forced_failover<'a>(key: &'a str, index: Option<u64>, list: &'a str) -> Part<'a> {
     let operations = vec![
         index.map_or(Op::CheckNotExists(key), |index| Op::CheckIndex(key, index)),

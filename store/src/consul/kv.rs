@@ -67,8 +67,10 @@ pub struct PrefixRead {
 }
 
 impl PrefixRead {
-    /// Parses the keys below a trigger key. Also returns a message for each ignored key, with the
-    /// reason.
+    /// Parses these keys as one group's data, such as its candidates and drains. They must have
+    /// been read from under `<trigger_key>/`.
+    ///
+    /// Also returns a message for each invalid key, which says why it was ignored.
     pub fn group(self, trigger_key: &str) -> (GroupRead, Vec<String>) {
         entries::read(trigger_key, self.index, self.into_entries())
     }

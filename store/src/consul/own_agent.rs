@@ -124,9 +124,9 @@ impl OwnAgent {
             return None;
         }
         self.scripts = scripts;
-        // Report a possible agent restart if a connection broke after the previous request was
-        // sent. The send time is used, not the arrival of the response, because the agent may have
-        // responded and then restarted before that response was processed.
+        // A broken connection may mean that the agent has restarted. Report any break since the
+        // previous request was sent. Counting from the arrival of its response could miss a
+        // restart, because the agent may respond and restart before we process the response.
         let interrupted_at = client.interrupted_at();
         Some(Answer {
             shown,

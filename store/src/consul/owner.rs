@@ -78,11 +78,12 @@ impl Client {
         Ok(suspects.into_iter().map(|(key, _)| key).collect())
     }
 
-    /// Determines whether the session `holder` belongs to another program, and returns that owner
-    /// if so.
+    /// Returns the program that the session `holder` belongs to, or `None` if it may be
+    /// vip-elector's.
     ///
-    /// It is called when a session holds the key but the key lacks the lock flag. That alone proves
-    /// nothing, because a plain write also removes the flag from a vip-elector leader's key.
+    /// Call this when `holder` holds `key`, but the key's `Flags` field lacks the value that
+    /// vip-elector sets on its locks. That suggests another program, but is no proof: a plain
+    /// `consul kv put` also resets the flags of our own lock.
     async fn foreign_holder(
         &self,
         key: &str,
@@ -98,9 +99,9 @@ impl Client {
         if OUR_SESSIONS.iter().any(|ours| name.starts_with(ours)) {
             return Ok(None);
         }
-        // The session's name does not identify it as vip-elector's, but the token may be unable to
-        // read other nodes' sessions. So also look below the trigger key, where the session of a
-        // vip-elector leader always holds a key.
+        // The session's name is not one of ours, or the token was not allowed to read it. The
+        // session may still be ours, so check for another sign: the session of a vip-elector leader
+        // always holds a key under `<key>/` too.
         let (prefix, fresh) = (entries::prefix(key), Consistency::Consistent);
         let below = self.watch_prefix(&prefix, 0, Duration::ZERO, fresh, deadline.left());
         let below = match below.await {
@@ -114,9 +115,9 @@ impl Client {
         {
             return Ok(None);
         }
-        // Read the key again, since the situation may have changed. The session may have ended, or
-        // its owner may have rewritten the key with the Consul `Flags` value that marks a
-        // vip-elector lock.
+        // Before blaming another program, confirm that `holder` still holds the key without
+        // vip-elector's `Flags` value. During the requests above, the session may have ended, or a
+        // vip-elector leader may have restored the flags.
         let entry = self.read(key, fresh, deadline.left()).await?.entry;
         let holds = entry
             .is_some_and(|entry| entry.session.as_ref() == Some(holder) && !is_lock(entry.flags));

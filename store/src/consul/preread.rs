@@ -82,13 +82,14 @@ async fn try_confirm(client: &Client, locks: &[LockToConfirm]) -> bool {
     true
 }
 
-/// Creates the missing keys of `locks`, in the state "free, but not cleanly released".
+/// Creates the missing keys of `locks`. Each is marked as abandoned (free, but not cleanly
+/// released), so that hosts wait one lock-delay before they take it.
 ///
-/// A key is created only if its group has no `voters` key. Such a key means that peers may still be
+/// A lock is skipped if its group has a voter list, because the peers on that list may still be
 /// extending the last leader's lease.
 ///
-/// Returns false if any key was not created because it exists by now, or because a `voters` key
-/// exists.
+/// Returns false if any lock was skipped for that reason, or because another host has created it
+/// meanwhile.
 async fn mark(client: &Client, locks: &[&LockToConfirm]) -> bool {
     let lists: Vec<String> = locks
         .iter()
@@ -128,7 +129,9 @@ const fn vacant(key: &str) -> Write<'_> {
 }
 
 impl LockToConfirm {
-    /// Sets `confirmation` if `entry` is an abandoned lock. `answered` is when Consul's response arrived.
+    /// Saves `entry` as the result of this request, if it shows that the lock is free but was not
+    /// cleanly released. `answered` is when Consul's response arrived; the lock-delay counts from
+    /// then.
     fn record(&self, entry: Entry, answered: Timestamp) {
         let index = entry.modify_index;
         let entry = Some(entry);

@@ -17,9 +17,10 @@ const TIMEOUT: Duration = Duration::from_secs(3);
 impl Client {
     /// Creates a Consul client that sends its requests over `transport`.
     ///
-    /// If the token was taken from vip-manager's config file, it may lack the permissions to create
-    /// a session or write the lock. The client then sends no token, provided that the agent's
-    /// default token has those permissions.
+    /// A token taken from vip-manager's config file is often read-only, so the client tests it
+    /// first. If it may not create a session or write the lock, the client tries requests without a
+    /// token, to which Consul applies the agent's default token. If that one has the permissions,
+    /// the client continues without a token.
     pub fn of(transport: Transport, thread: Option<RuntimeThread>) -> Self {
         Self::over(
             transport,
@@ -46,8 +47,9 @@ async fn may_elect(transport: Transport, keys: &[String]) -> Option<bool> {
     match (keys, session) {
         (Verdict::Denied(_), _) | (_, Verdict::Denied(_)) => Some(false),
         (Verdict::Unknown(_), _) => None,
-        // Accept `Unknown` for the session: another Consul version may reject the deliberately
-        // invalid test session with an unrecognized message.
+        // The permission to create sessions is tested by requesting an invalid session, and seeing
+        // which error Consul returns. Another Consul version may word that error in a way that we
+        // do not recognise (`Unknown`). It is not a denial, so count it as allowed.
         (Verdict::Allowed, Verdict::Allowed | Verdict::Unknown(_)) => Some(true),
     }
 }

@@ -198,10 +198,10 @@ fn body(new: NewService<'_>) -> Vec<u8> {
             name: new.name,
             notes: new.notes,
             ttl: format!("{}ms", new.ttl.as_millis()),
-            // Register the check as passing, because by default the agent first syncs it to the
-            // servers as critical. That matters when the agent has lost the service but the servers
-            // still have it: the critical state would invalidate every session bound to the check.
-            // On Consul 1.8.7, that always happened without this status, and never with it.
+            // Start the check as passing, since Consul's default is critical. If the agent has lost
+            // the service while the servers still have it, registering it as critical would end
+            // every session that is bound to the check. In tests on Consul 1.8.7, the default ended
+            // the sessions every time, and `passing` never did.
             status: "passing",
             deregister_critical_service_after: format!("{}ms", new.abandoned_after.as_millis()),
         },

@@ -51,11 +51,14 @@ struct Endpoints {
 }
 
 impl Transport {
-    /// Prepares the endpoints of one cluster without connecting. May read the system's trust store.
+    /// Prepares the endpoints of one Consul cluster without connecting. May read the system's trust
+    /// store.
     ///
-    /// Pass `borrowed_for` if the token comes from vip-manager's config file. It lists the lock
-    /// keys of all groups, so that the client can test whether the token may write them. `renewal`
-    /// reloads certificates and passwords while the process runs.
+    /// If the ACL token comes from vip-manager's config file, it may lack write permission. In that
+    /// case, pass the lock keys of all groups as `borrowed_for`, and the client will test whether
+    /// the token may write them.
+    ///
+    /// `renewal` reloads certificates and passwords while the process runs.
     ///
     /// # Errors
     ///
@@ -135,11 +138,11 @@ impl Transport {
         }
     }
 
-    /// Returns a clone of this transport that sends `token` with its requests, or no token if that
-    /// is `None`.
+    /// Returns a clone that records the outcome of testing the ACL token from vip-manager's config
+    /// file.
     ///
-    /// Call this after testing whether the token from vip-manager's config file has enough
-    /// permissions. The clone remembers that the test is done.
+    /// Pass that token as `token` to send it with all requests, or `None` to send no token. Either
+    /// way, the clone counts the token as tested.
     pub(super) fn with_choice(&self, token: Option<HeaderValue>) -> Self {
         let tried = |borrowed| BorrowedToken {
             is_tried: true,

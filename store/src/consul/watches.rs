@@ -61,7 +61,8 @@ const CAPACITY_PER_GROUP: usize = 16 * 1024;
 enum Watch {
     /// The trigger key.
     Key(Source, u64),
-    /// The keys below the trigger key. With index 0, returns them as they are now.
+    /// All keys under `<group>/`. If the index is 0, the watch does not wait for a change, and
+    /// returns their current content.
     Below(u64),
 }
 
@@ -116,10 +117,10 @@ struct PrefixWatch {
     /// leader.
     failures: [Mutex<Failures>; 2],
     streams: Mutex<Vec<JoinHandle<()>>>,
-    /// Signals that a group has started to watch this prefix. The shared blocking queries wait for
-    /// this signal before they start.
+    /// Set once any group has started to watch this prefix. The shared blocking queries do not
+    /// start before that.
     ///
-    /// With thousands of groups, the first watch comes seconds after the first group is added.
+    /// With thousands of groups, seconds pass between adding the first group and its first watch.
     /// Fetching the keys during that time would be wasted work.
     is_watched: SetOnce<()>,
     /// Whether Consul denies listing the prefix. In that case, each group watches its own keys.
@@ -216,9 +217,10 @@ impl PrefixWatches {
             }
             (Some(prefix), _) => {
                 let _ = prefix.is_watched.set(());
-                // This watch only waits for the local cache to change, and holds no HTTP request
-                // open. So it may wait longer than the 10 s limit of a blocking query, if the
-                // caller's timeout allows.
+                // Wait for three quarters of the caller's timeout, but at least for `WATCH_WAIT` if
+                // the timeout allows. Exceeding `WATCH_WAIT`, the limit for a blocking query, is
+                // fine here: we only wait for the local cache to change, and hold no HTTP request
+                // open.
                 let until = Instant::now() + timeout.min(WATCH_WAIT.max(timeout * 3 / 4));
                 Either::Right(async move {
                     prefix.wait(key, watch, until).await?;

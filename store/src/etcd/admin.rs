@@ -1,5 +1,8 @@
-//! Driver: implements `Admin`, the store interface for operator commands, for etcd. etcd has no
-//! nodes, health checks or named sessions, so those queries return nothing.
+//! Driver: the etcd requests behind operator commands such as `status` and `drain`. They implement
+//! the trait `Admin`.
+//!
+//! etcd has no nodes, health checks or named sessions, so the methods that query those return
+//! nothing.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -76,9 +76,10 @@ fn txn(writer: &Writer<'_>, texts: &Texts, change: &Change) -> Option<Txn> {
     let content = || texts.content.clone();
     let vouches = writer.machine.is_some();
     let (mut compares, mut operations, mut or) = (Vec::new(), Vec::new(), Vec::new());
-    // A change may require the `voters` key to be missing, to be unchanged, or to be deleted. This
-    // closure adds the matching condition or operation to the transaction. If the key is kept, it
-    // returns the ID of the voter list stored there, which must be written into the lock.
+    // Adds to the transaction what a `VotersChange` requires of the group's `voters` key: a check
+    // that it is missing, a check that it is unchanged, or its deletion.
+    //
+    // Returns the voter list's ID if the list stays, because the lock must then refer to it.
     let mut change_voters = |voters: &VotersChange| -> Option<ListNumber> {
         match *voters {
             VotersChange::Ignored => {}
@@ -103,8 +104,9 @@ fn txn(writer: &Writer<'_>, texts: &Texts, change: &Change) -> Option<Txn> {
                 or.extend(lock.unchanged_below(*index));
                 or.push(holds(&lock.trigger, NO_LEASE));
             }
-            // Freeing the lock also deletes the trigger key. That key may still exist with the last
-            // leader's etcd lease, if someone has manually deleted only `<trigger key>/lock`.
+            // `lock.free` also deletes the key that shows the leader's name (`lock.trigger`).
+            // Normally that key has expired with the last leader's etcd lease. But it still exists
+            // if the lock became free because someone manually deleted `lock.lock`.
             compares.extend(lock.unchanged(*index));
             operations.extend(lock.free(VACANT, guard));
         }

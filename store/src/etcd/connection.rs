@@ -59,9 +59,11 @@ impl Connection for EtcdConnection {
         Guarded::new(group, &key, &self.client)
     }
 
-    /// On Consul, this reads the locks in advance, so that the wait before taking an abandoned lock
-    /// starts early. On etcd it does nothing, so that wait starts when each group first reads its
-    /// own lock.
+    /// Does nothing on etcd, where each group reads its own lock when it starts.
+    ///
+    /// On Consul, this is an optimisation for startup. A host must wait one lock-delay before it
+    /// takes a lock that was not cleanly released, and reading the locks early starts that wait
+    /// sooner.
     async fn confirm_abandoned(&self, _: &[LockToConfirm]) {}
 
     async fn watch_host_drains(

@@ -26,10 +26,11 @@ pub(super) enum ErrorKind {
     Unreached,
     /// The request may have been carried out.
     Unanswered,
-    /// Logging in to etcd failed, so the client has no auth token.
+    /// Logging in to etcd failed, for example because the password is wrong.
     ///
-    /// This is reported to the election as an outage, not as a denied permission. That way, the
-    /// election gives nothing up while a password is being rotated.
+    /// This is reported as an outage (`Unavailable`), because it may pass, as when a password is
+    /// being rotated. A denied permission would make the election turn off the features that need
+    /// it.
     NoLogin,
     /// etcd has exceeded its space quota. It also returns this error for some requests that it has
     /// applied.

@@ -134,9 +134,12 @@ async fn stream(transport: &Transport, member: &Member, sets: &Sets) -> Result<I
         if answer.created {
             unanswered = unanswered.saturating_sub(1);
             if unanswered == 0 {
-                // All watches are now set up. Wake the readers if the revision differs from the
-                // last one seen, since changes may have been missed. It can also be lower, if etcd
-                // was restored from a snapshot.
+                // etcd has now answered all watch requests. Changes from before this point produce
+                // no events, so have each key set read again, unless its last known revision is
+                // still the current one.
+                //
+                // Compare with `!=`, because the revision goes backwards if etcd is restored from a
+                // snapshot.
                 announce(sets, revision, &|_, last| revision != last);
             }
         } else {

@@ -122,9 +122,9 @@ impl Group for EtcdGroup {
 
     /// Does nothing on etcd.
     ///
-    /// The Consul backend uses this hook to rename the daemon's liveness check, because existing
-    /// sessions may depend on the check with the old name. On etcd, no session depends on the key
-    /// that shows the daemon's status, so nothing needs renaming.
+    /// On Consul, this hook gives the group's TTL check a unique ID, because older sessions may
+    /// still depend on a check with the default ID. An etcd session is just a lease, and depends on
+    /// no named check.
     fn begins_class(&mut self, _: usize) {}
 
     fn add_to_class(&self, other: &Self) {

@@ -37,12 +37,12 @@ pub(super) struct Liveness {
     key: String,
     pub(super) ttl: Duration,
     session_ttl: Duration,
-    /// The etcd leases of this daemon's sessions, each with the time at which the election last
-    /// renewed it.
+    /// The etcd leases that serve as this daemon's sessions, each with the time at which the
+    /// group's election last asked to renew it.
     ///
-    /// These leases have the short TTL of the liveness check, so every refresh of the check also
-    /// renews them. A lease that the election has stopped renewing is removed from the map, so that
-    /// it expires.
+    /// The election asks only as often as `session_ttl` requires, but the leases have the shorter
+    /// `ttl`. So `pass` renews them in between. If the election has not asked for `session_ttl`,
+    /// the lease is removed from this map and left to expire.
     sessions: Mutex<BTreeMap<LeaseId, Instant>>,
     pub(super) reason_sources: Mutex<Vec<ReasonSource>>,
     /// The etcd lease of the status key, and the record that was last written to the key.
@@ -86,11 +86,12 @@ impl Liveness {
         lock(&self.sessions).remove(&session);
     }
 
-    /// Refreshes the liveness check, by renewing the etcd leases of this daemon's sessions and of
-    /// its status key.
+    /// Shows etcd that this daemon is alive, by renewing the leases of its sessions and of the key
+    /// in which it publishes its status.
     ///
-    /// If `leads` is `Some`, also writes that role to the status key, and recreates the key if it
-    /// has expired. If `leads` is `None`, an expired key makes the call fail with `CheckMissing`.
+    /// - With `leads` set, also publishes whether this host is the leader, and recreates the status
+    ///   key if it has expired.
+    /// - Without `leads`, fails with `CheckMissing` if the status key has expired.
     pub(super) async fn pass(
         &self,
         client: &Client,
@@ -142,11 +143,12 @@ impl Liveness {
         self.write(client, lease, leads, deadline).await
     }
 
-    /// Writes this daemon's status key, which tells other hosts whether it leads, and why it
-    /// cannot.
+    /// Publishes this daemon's status in etcd: whether this host is the leader, and any reason why
+    /// it cannot lead.
     ///
-    /// With `leads` set to `None`, the role stays as it is. The write is then skipped, unless the
-    /// key was never written or the reason needs an update.
+    /// If `leads` is `Some`, the status is always written. If it is `None`, the last published role
+    /// is kept. The status is then written only the first time, or when a changed reason is due to
+    /// be published.
     async fn write(
         &self,
         client: &Client,

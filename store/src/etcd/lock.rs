@@ -121,11 +121,13 @@ pub(super) fn delete_command(key: &str) -> String {
     format!("etcdctl del {}", shell_word(key))
 }
 
-/// The JSON content of `<trigger key>/holder`, a key that outlives the leader's etcd lease.
+/// The JSON content of the lock's `holder` key. That key has no etcd lease, so it still describes
+/// the last leader after the leader's lease has expired.
 ///
-/// `value` is normally the last leader's name. `list` is the ID of that leader's voter list, which
-/// names the peers that may extend its time as leader. If `value` is empty and there is no `list`,
-/// the last leader removed the VIP and released the lock.
+/// - `value` is normally that leader's name.
+/// - `list` is the ID of its voter list, which names the peers that may extend its time as leader.
+///
+/// An empty `value` without a `list` marks a clean release: the leader has removed the VIP.
 #[derive(Deserialize, Serialize)]
 struct Holder {
     value: String,
@@ -172,11 +174,12 @@ impl LockNames {
         }
     }
 
-    /// Returns the transaction conditions that check that the lock has not changed since it was
-    /// read at `index`. An `index` of `None` means that the lock did not exist, and still must not.
+    /// Returns the conditions for a compare-and-swap on the lock: they hold only if it has not
+    /// changed since it was read at `index`. `None` means that the lock did not exist, and still
+    /// must not.
     ///
-    /// Unless a vip-elector host held the lock at that read, the conditions also fail if another
-    /// program has written the trigger key after the read.
+    /// If no vip-elector host held the lock at `index`, they also require that no other program has
+    /// written the key `self.trigger` since.
     pub(super) fn unchanged(&self, index: Option<u64>) -> Vec<Compare> {
         let mut compares = self.unchanged_below(index);
         let revision = index.map_or(0, revision_of);
@@ -190,9 +193,8 @@ impl LockNames {
         compares
     }
 
-    /// Returns the transaction conditions that check that `<trigger key>/holder` and
-    /// `<trigger key>/lock` are unchanged since the lock was read at `index`. The trigger key
-    /// itself is not checked.
+    /// Like `unchanged`, but checks only the lock's keys `holder` and `lock`. It ignores the third
+    /// key, `trigger`, which shows the leader's name to other programs.
     pub(super) fn unchanged_below(&self, index: Option<u64>) -> Vec<Compare> {
         let (holder, lock) = (self.holder.clone(), self.lock.clone());
         let revision = index.map_or(0, revision_of);
@@ -307,10 +309,12 @@ impl<'a> LockKeys<'a> {
             };
         }
         let foreign = self.trigger.filter(|trigger| trigger.changed > written);
-        // Choose the index (version number) to report for the lock. It must never go backwards. So
-        // derive it from the revision of `<trigger key>/holder` whenever that key exists. The
-        // trigger key may have a newer revision, written by another program, but that revision
-        // would vanish if the trigger key were deleted.
+        // Choose the lock's index, the version number that a compare-and-swap checks. It must never
+        // go backwards.
+        //
+        // So use the revision of the `holder` key if that exists, even if another program has
+        // written the `trigger` key later. With the revision of `trigger`, the index would drop
+        // again when that key is deleted.
         let index = match foreign {
             Some(trigger) if record.is_none() => Kind::Foreign.at(trigger.changed),
             Some(_) | None => Kind::Free.at(written),
@@ -321,13 +325,18 @@ impl<'a> LockKeys<'a> {
                 found: Arc::new(not_a_lock(&trigger.key)),
             },
             (Some(trigger), record) => LockState::Held {
-                // If the `holder` key exists, report a made-up session ID, so that no host
-                // concludes that it leads.
+                // Someone else has written the `trigger` key with an etcd lease. If vip-elector has
+                // used this lock before (`holder` exists), report a made-up session ID, so that no
+                // host believes that it holds the lock.
                 //
-                // The real ID would be unsafe. Suppose that someone deletes the `lock` key, and
-                // then rewrites the trigger key with host A's etcd lease still attached. In
-                // between, host B may have seen the lock as free, with the same index as now, and
-                // waited out the lock-delay. Host A must not see itself as leader then.
+                // The real ID would be unsafe in this case:
+                //
+                // 1. Host A leads, and someone deletes the `lock` key.
+                // 2. Host B sees the lock as free, and waits out the lock-delay.
+                // 3. Someone rewrites `trigger`, with A's etcd lease still attached.
+                //
+                // The index has not changed since step 2, so B's wait still counts. A must
+                // therefore not conclude that it leads.
                 by: match record {
                     Some(_) => uuid(trigger.lease, FOREIGN_END),
                     None => session_of(trigger.lease),

@@ -27,8 +27,10 @@ use crate::tls::{Certificates, connecting_to, with_server_name};
 const KEEPALIVE_IDLE: Duration = Duration::from_secs(5);
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The encoding of an empty gRPC message, used to ping an etcd member. It is sent as an empty
-/// transaction, which the member answers without using its disk or the other members.
+/// An empty gRPC message, used to ping an etcd member.
+///
+/// Sent to the `Txn` method, it is a transaction without operations. The member answers that
+/// without using its disk or the other members.
 pub(super) const NOTHING: &[u8] = &[0; 5];
 
 /// The longest message that is read, in bytes.
@@ -57,8 +59,10 @@ pub enum BuildError {
 #[derive(Default)]
 pub(super) struct Slowest {
     pub(super) took: Duration,
-    /// The start of the measurement window in which `took` is the highest latency. `None` if the
-    /// window has expired; the next sample then replaces `took`.
+    /// When the current measurement period began. `took` is the highest latency since then.
+    ///
+    /// `None` if the period has expired. The next measured latency then replaces `took`, and starts
+    /// a new period.
     pub(super) since: Option<Instant>,
 }
 

@@ -48,11 +48,10 @@ impl OwnerChecks for Client {
         async move { Ok(self.has_patronis_siblings(key, timeout).await? == Some(true)) }.boxed()
     }
 
-    /// Always returns `None` on etcd.
+    /// Always returns `None` on etcd, meaning that `holder` is not another program's session.
     ///
-    /// The caller asks this when a lock is held but is not marked as vip-elector's. On Consul, the
-    /// holder may then be another program. On etcd, an unmarked lock is always vip-elector's own,
-    /// whose keys someone has edited.
+    /// This is called when a held lock does not look as vip-elector wrote it. On etcd, that happens
+    /// only if someone has edited the keys of a lock that a vip-elector host holds.
     fn foreign_holder<'a>(
         &'a self,
         _: &'a str,

@@ -108,8 +108,11 @@ impl Client {
         Ok(descriptions.collect())
     }
 
-    /// Reads a lock through the raft log, as the leader does to confirm it. The read waits for a
-    /// quorum's disks, so its duration shows the commit latency.
+    /// Sends the same read by which the host with the VIP confirms that it still holds the lock
+    /// `key`, so that `doctor` can time it.
+    ///
+    /// The read goes through the raft log and waits for a quorum's disks, so its duration shows
+    /// etcd's commit latency.
     ///
     /// # Errors
     /// See [`Failure`].

@@ -80,9 +80,10 @@ impl RaftLeader {
         leaders.dedup_by_key(|page| page.id);
         let address = match leaders[..] {
             [leader] => match address_of(client, leader.id, deadline).await {
-                // etcd 3.5.28 also denies the member list to ordinary users. Fall back to the
-                // address that served the metrics, unless there is only one endpoint, which may be
-                // a load balancer.
+                // The raft leader's IP normally comes from etcd's member list, but etcd 3.5.28
+                // denies that list to ordinary users too. Use the IP from which the leader's
+                // metrics were fetched instead. Do not do so if only one endpoint is configured,
+                // since it may be a load balancer.
                 Err(failure) if failure.kind == FailureKind::Denied => {
                     leader.from.filter(|_| endpoints.len() > 1)
                 }

@@ -1,8 +1,9 @@
-//! Pure: defines the sets of keys that are read together, and derives a watch index for each set.
+//! Pure: defines sets of etcd keys that are read together, and gives each set a version number (an
+//! "index") that changes when one of its keys does. Watches compare it to detect changes.
 //!
-//! etcd has no suitable index: a response's revision rises with every change to any key, and a
-//! key's own revision disappears when the key is deleted. So a set's index is based on the revision
-//! at which this process first saw the set in its current state.
+//! etcd's own revisions cannot serve as that number. The revision of a response rises when any key
+//! in etcd changes, and the revision of a key is lost when the key is deleted. So the index is
+//! derived from the revision at which this process first saw the set's current content.
 
 use vip_core::election::lock::LockRead;
 
@@ -24,7 +25,8 @@ pub(super) enum Keys {
 }
 
 impl Keys {
-    /// Returns the two key sets of a group: its lock and its entries.
+    /// Returns all keys of the group named `key`, as two sets: the keys that make up its lock, and
+    /// the remaining keys under `<key>/`, such as candidates and drains.
     pub(super) fn of_group(key: &str) -> [Self; 2] {
         [Self::Lock(key.to_owned()), Self::Entries(key.to_owned())]
     }
@@ -41,8 +43,8 @@ impl Keys {
         }
     }
 
-    /// Returns whether a key belongs to the set. The etcd ranges that are read for the set may also
-    /// contain other keys.
+    /// Returns whether `key` is one of the keys that `self` describes. Use it to filter etcd's
+    /// responses, since the key ranges from `ranges` can include other keys too.
     pub(super) fn has(&self, key: &str) -> bool {
         let (Self::Lock(start) | Self::Entries(start) | Self::Below(start) | Self::One(start)) =
             self;
@@ -87,7 +89,8 @@ pub(super) struct Seen {
     /// The number of keys in the set, and their highest modification revision. Together they detect
     /// any change: a write raises the revision, and a deletion without a write lowers the number.
     state: (usize, u64),
-    /// The revision at which the set was first seen in this state; 0 if it was never read.
+    /// The etcd revision of the first read that returned the current value of `state`; 0 if the
+    /// keys have never been read.
     since: u64,
 }
 

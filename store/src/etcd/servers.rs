@@ -60,9 +60,9 @@ pub(super) async fn health(
     let responded = answers.iter().map(|(id, _)| id.is_some());
     let left_behind = left_behind(&Vec::from_iter(ips.zip(responded)), &addresses.concat());
     let mut is_sure = unresponsive <= endpoints.len() - up.len() - left_behind;
-    // More members have not responded than the failed endpoints can explain, so some member is not
-    // a configured endpoint. Infer whether it is up from the peer connections listed in another
-    // member's metrics.
+    // If more members are silent than endpoints have failed, some member is not among the
+    // configured endpoints, and so was never asked. Count such a member as up if another member's
+    // metrics show a connection to it.
     if !is_sure
         && !up.is_empty()
         && let Some(page) = pages.values().find(|page| page.has_leader)
@@ -93,9 +93,10 @@ pub(super) async fn health(
     let leaderless = names(&|id| pages.contains_key(&id) && !up.contains(&id));
     pages.retain(|id, _| up.contains(id));
     let raft_leader = names(&|id| pages.get(&id).is_some_and(|page| page.is_leader)).pop();
-    // Returns whether a raft follower lacks a connection to another member that is up. The raft
-    // leader is skipped, because the test commit through each follower already exercises the
-    // leader's links.
+    // Returns whether a raft follower lacks a connection to another member that is up.
+    //
+    // The raft leader's connections need no such check. `is_slow` sends a request through each
+    // follower that the leader must commit, which already tests them.
     let has_lost_a_peer = |page: &Metrics| {
         let is_lost = |peer: &u64| *peer != page.id && !page.peers.contains(peer);
         !page.is_leader && pages.keys().any(is_lost)
@@ -197,11 +198,13 @@ async fn read_pages(endpoints: &[Member], within: Duration) -> BTreeMap<u64, Met
     pages.map(|page| (page.id, page)).collect()
 }
 
-/// Returns whether every test commit through a member took longer than `limit`, retrying for up to
-/// `within`; `None` if the member rejects the request.
+/// Tests whether commits through one etcd member are slow. Repeats a test request until one
+/// completes within `limit`. Returns true if none has done so after `within`, or if the member
+/// fails to answer. Returns `None` if it rejects the request.
 ///
-/// The test lists the alarms, which changes nothing but goes through the raft log, so the member
-/// responds only after its own fsync. etcd's fsync histogram would not show an fsync that hangs.
+/// The request lists etcd's alarms. That changes nothing, but goes through the raft log, so the
+/// member responds only after its own fsync. etcd's fsync histogram is no substitute, since it
+/// would not show an fsync that hangs.
 async fn is_slow(
     transport: &Transport,
     endpoint: &Member,

@@ -29,8 +29,8 @@ use crate::pool::Connections;
 use crate::renewal::{Renewable, Renewal};
 use crate::tls::{Certificates, Server};
 
-/// The timeout for requests that keep running in the background: logins, and reads whose caller has
-/// stopped waiting.
+/// The timeout of a login. It is also how long a read may continue in the background, counted from
+/// when its caller stops waiting for it.
 const BACKGROUND_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// How many etcd members a call may be sent to.
@@ -161,7 +161,8 @@ impl Transport {
         }
         let attempts = u32::try_from(members.len() + 1).unwrap_or(u32::MAX);
         let deadline = Deadline::within((MIN_HEDGE_DELAY * attempts).min(deadline.left() / 2));
-        // Ignore a failure: if all members are slow, the preferred one is as good as any.
+        // Ignore the result. If no member answers the ping in time, there is no better choice than
+        // the member that is already first in line.
         let _ = self
             .send_hedged(deadline, MIN_HEDGE_DELAY, |member| {
                 self.call(member, wire::TXN, NOTHING)
@@ -323,12 +324,13 @@ impl Transport {
         token: Option<HeaderValue>,
     ) -> Result<Reply, Error> {
         let connections = member.pool.connections();
-        // The connection to the preferred member was just replaced, because its requests kept
-        // failing. The other members are not responding either, or one of them would be preferred
-        // by now. So the cause may be our auth token: get a new one.
+        // Get a new auth token if the current one may be the reason why requests fail. After etcd
+        // is restored from a snapshot, an old token makes requests hang: it contains a raft index,
+        // and etcd holds each request until it has reached that index again.
         //
-        // A token can block requests after etcd is restored from a snapshot. The token contains a
-        // raft index, and etcd holds each request until it has reached that index again.
+        // Suspect this when requests to our first-choice member have failed for so long that its
+        // connection was just replaced. The other members are then failing too, or one of them
+        // would have become the first choice.
         if connections.are_replaced
             && member.number == self.preferred()
             && let Some(login) = &self.0.login
@@ -391,11 +393,12 @@ impl Transport {
         answered.await.unwrap_or_else(ended)
     }
 
-    /// Finds out which etcd cluster a member belongs to. Members of the trusted cluster are
-    /// skipped, because their ordinary responses already carry the cluster ID.
+    /// Asks the member with index `number` for its etcd cluster ID. Does nothing if the member is
+    /// known to belong to the right cluster, because its ordinary responses keep reporting the ID.
     ///
-    /// The query is a watch request, which needs no quorum, and returns the ID even if it is
-    /// rejected. So it can be sent without an auth token, which would be valid in only one cluster.
+    /// The query must work without an auth token, since a token is valid in only one cluster. So it
+    /// is a watch request: etcd returns the cluster ID even if it rejects the watch, and needs no
+    /// quorum for that.
     async fn query_cluster(self, number: usize) {
         let (member, clusters) = (&self.members()[number], &self.0.clusters);
         if !clusters.is_ours(number) {
@@ -417,9 +420,9 @@ impl Authenticate for Transport {
         let (this, deadline) = (self.clone(), Deadline::within(BACKGROUND_TIMEOUT));
         Box::pin(async move {
             let call = |member| this.call(member, wire::AUTHENTICATE, &body);
-            // Hedge a login only if etcd has not rejected this password before. A password check is
-            // expensive and takes longer than the hedge delay, so a hedged login makes every member
-            // run it.
+            // Checking a password is expensive for etcd, and takes longer than the hedge delay. A
+            // hedged login therefore makes every member do that work. Accept that cost normally,
+            // but not when retrying a password that etcd has already rejected.
             match is_repeated {
                 true => this.send(deadline, call).await,
                 false => this.send_hedged(deadline, MIN_HEDGE_DELAY, call).await,

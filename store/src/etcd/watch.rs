@@ -15,8 +15,8 @@ use super::seen::{Found, Keys};
 use crate::deadline::Deadline;
 use crate::explanation::unavailable;
 
-/// A watch stops waiting for changes this long before its timeout, to leave time for a final read
-/// of the keys.
+/// A watch stops waiting for changes this long before its timeout. A change at the last moment
+/// triggers a read of the keys, which then still has time to finish.
 const SLACK: Duration = Duration::from_secs(1);
 
 impl Client {

@@ -25,8 +25,8 @@ use crate::connection::GuardedStore;
 use crate::deadline::Deadline;
 use crate::{Outcome, Store};
 
-/// How often to check whether Patroni has started to use the group's lock key as its own leader
-/// key.
+/// How often to check whether Patroni has started to use the key that this group competes for as
+/// its own leader key.
 const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The store-specific checks for whether a trigger key belongs to another program.
@@ -39,8 +39,10 @@ pub(crate) trait OwnerChecks: Send + Sync + 'static {
         timeout: Duration,
     ) -> BoxFuture<'_, Result<bool, Failure>>;
 
-    /// Finds out whether `holder` is another program's session, and if so returns that program.
-    /// Called when `holder` holds `key`, but the key lacks the flag that marks a Consul lock.
+    /// Returns the program that the session `holder` belongs to, if that is not vip-elector.
+    ///
+    /// Called when `holder` holds `key`, but the key does not look like a vip-elector lock. On
+    /// Consul, that means that its `Flags` field lacks the value for a lock.
     fn foreign_holder<'a>(
         &'a self,
         key: &'a str,
@@ -64,8 +66,9 @@ struct Key {
     name: String,
     checks: Arc<dyn OwnerChecks>,
     may_be_patronis: bool,
-    /// True until this group's first request to the store has been answered, or the group attempts
-    /// a write.
+    /// Whether the initial check for another program's use of this key is still pending. The check
+    /// runs along with the group's first lock read or session lookup. This is cleared once both
+    /// have succeeded, or when the group attempts a write.
     is_new: AtomicBool,
     /// The last session that was seen holding the key as a proper vip-elector lock. If a plain
     /// write later removes the lock flag, this session is still known not to be another program's.
@@ -243,9 +246,9 @@ impl Key {
 
 /// Returns whether a change only undoes this daemon's own writes.
 ///
-/// Such changes are allowed even if the group's lock key turns out to belong to another program,
-/// such as Patroni. Otherwise we could not remove this host's name from the key, and that program
-/// would take this host for its leader forever.
+/// Such changes are allowed even if the key that the group competes for turns out to belong to
+/// another program, such as Patroni. Otherwise we could not remove this host's name from the key,
+/// and that program would take this host for its leader forever.
 const fn only_undoes(change: &Change) -> bool {
     match change {
         Change::Vacate(_)

@@ -1,5 +1,8 @@
-//! Driver: changes the trigger key and the keys below it. The changes of several groups go into one
-//! transaction. The change of each group is carried out completely or not at all.
+//! Driver: sends the elections' writes to Consul, such as acquiring a lock or registering as a
+//! candidate.
+//!
+//! The writes of several groups share one transaction. Each group's write is applied completely or
+//! not at all.
 
 use std::time::{Duration, SystemTime};
 

@@ -60,9 +60,10 @@ pub(super) struct Liveness {
     is_in_doubt: AtomicBool,
     /// Until this time, the Consul servers are considered slow, and service updates are postponed.
     slow_until: Mutex<Option<Instant>>,
-    /// The IDs of liveness checks that the previous daemon process registered under other names.
-    /// This process has taken over sessions that depend on these checks, so it must keep the checks
-    /// passing.
+    /// The IDs of additional TTL checks that this process must keep refreshing.
+    ///
+    /// The previous daemon process registered them under IDs that differ from `check`. This process
+    /// has taken over sessions that would end if those checks expired.
     older: Mutex<BTreeSet<String>>,
 }
 
@@ -94,8 +95,10 @@ impl Liveness {
         })
     }
 
-    /// Changes the IDs of the daemon's Consul service and its check to those for `number`. Nothing
-    /// is sent to Consul, so call this before the service is registered.
+    /// Puts the sequence number `number` into the IDs of the daemon's Consul service and its check,
+    /// so that they differ from those of an earlier service for the same group.
+    ///
+    /// Nothing is sent to Consul, so call this before the service is registered.
     pub(super) fn rename(&mut self, settings: &BindingSettings, number: usize) {
         self.service = service_id(&settings.key, &settings.value, number);
         self.check = format!("service:{}", self.service);
@@ -157,9 +160,10 @@ impl Liveness {
             let is_new_role =
                 |registered: &Registered| registered.leads != leads || self.leads() != Some(leads);
             if self.is_slow() && lock(&self.registered).as_ref().is_some_and(is_new_role) {
-                // This host's role has changed, but the Consul servers are slow. Remember the role
-                // locally and only refresh the TTL check. The daemon's service registration, which
-                // shows the role, is updated when the servers have recovered.
+                // This host has become or ceased to be the leader. Publishing that means
+                // registering the service again, which blocks refreshes of the TTL check until the
+                // servers have committed it. They are slow now, so the check could expire. Only
+                // refresh the check, and remember the role for a later update.
                 self.since(leads);
                 match self.pass(&agent, deadline).await {
                     Err(failure) if failure.kind == FailureKind::CheckMissing => {}
@@ -223,12 +227,12 @@ impl Liveness {
         *lock(&self.registered) = None;
     }
 
-    /// Refreshes this daemon's TTL check at its Consul agent. If the agent is unreachable, tries
-    /// the other endpoints, because the agent's address may have changed.
+    /// Refreshes this daemon's TTL checks at the Consul agent that has them.
     ///
-    /// An endpoint leads to the right agent if it knows this group's check. Only that agent is then
-    /// asked to refresh the checks inherited from the previous daemon process. Any other agent
-    /// would wrongly report them as missing.
+    /// If that agent is unreachable, its address may have changed, so the other endpoints are
+    /// tried. Each is first asked to refresh only this group's own check, which succeeds only at
+    /// the right agent. The checks taken over from the previous daemon process are refreshed after
+    /// that. A wrong agent would report them as missing, and we would stop refreshing them.
     async fn pass_somewhere(
         &self,
         client: &Client,
@@ -266,7 +270,9 @@ impl Liveness {
         agent.pass_check(&self.check, deadline.left()).await
     }
 
-    /// Registers the daemon's Consul service again if its content or the ACL token has changed.
+    /// Registers the daemon's Consul service again if its content or the ACL token has changed. A
+    /// change of content is postponed while the Consul servers are slow.
+    ///
     /// Gives up by `deadline`. Failures are ignored; a later call may retry.
     pub(super) async fn update_service(&self, deadline: Deadline) {
         let Some(agent) = self.agent() else { return };

@@ -98,13 +98,16 @@ impl ConsulGroup {
             }
             Err(failure) if failure.has(&Cause::UnknownNode) => {
                 *lock(&self.node_lost_at) = Some(Instant::now());
-                // The node may come back under another name.
+                // Consul does not know the node that the session was requested for. This host's
+                // agent may rejoin under another node name, so stop using the cached one.
                 self.forget_session_node();
             }
-            // Consul refused to create the session, because the `serfHealth` check of the session's
-            // node is critical. Check whether we can still reach that node's agent. If we cannot,
-            // another node's agent has handled the request. Then stop using the failed node, so
-            // that the next session is created on a reachable one.
+            // Consul refused the session because it considers the session's node dead: the node's
+            // `serfHealth` check is critical.
+            //
+            // If that node's agent does not answer us either, the request went through another
+            // node's agent. Stop using the dead node then, so that the next session is created on a
+            // reachable one.
             Err(failure) if failure.has(&Cause::CriticalCheck(SERF_HEALTH.to_owned())) => {
                 let reached = match liveness {
                     Some(liveness) => liveness.node(deadline.left()).await,
@@ -126,8 +129,12 @@ impl ConsulGroup {
         created
     }
 
-    /// Makes the error of a refused session more specific, by telling a failing `check-id` health
-    /// check from one that has not run yet or was removed.
+    /// Adds detail to `failure` after Consul has refused to create a session because of a health
+    /// check.
+    ///
+    /// Consul's error does not show whether the check named by the option `check-id` really fails.
+    /// It may just not have run yet (`CheckPending`), or may have been removed (`CheckRemoved`). If
+    /// it does fail, its output is added to the message.
     ///
     /// `is_visible` is whether the token can read the check. `output` is the check's output if it
     /// is critical.
@@ -157,12 +164,12 @@ impl ConsulGroup {
         }
     }
 
-    /// Returns whether Consul has refused a session because the `check-id` health check was
-    /// removed.
+    /// Returns whether Consul refused a session because the health check named by the option
+    /// `check-id` was removed. This works even if the token may not read the check.
     ///
-    /// This works without the permission to read the check. Returns false while the agent may be
-    /// restarting, while the servers wait for the agent's next sync, or if the agent still lists
-    /// the check.
+    /// Consul's servers also report a check as missing if the agent has just not sent it to them
+    /// yet. So this returns false if the agent still lists the check, may be restarting, or has yet
+    /// to sync with servers that have lost its node.
     async fn is_check_removed(&self, refusal: &Failure, deadline: Deadline) -> bool {
         let id = self.settings.check_id.as_deref();
         // The servers register `serfHealth` themselves, and no agent lists it.
@@ -190,9 +197,12 @@ impl ConsulGroup {
         lost_at.is_some_and(|lost_at| interrupted_at.is_none_or(|at| lost_at >= at + GRACE))
     }
 
-    /// Returns whether Consul has refused a session because the `check-id` health check is
-    /// critical, and no agent restart explains that. If the token cannot read the check, this is
-    /// the only sign that the check fails.
+    /// Returns whether Consul refused a session because the health check named by the option
+    /// `check-id` really fails. If the token cannot read the check, such a refusal is the only sign
+    /// of that.
+    ///
+    /// Returns false if the Consul agent may have just restarted, since a check is then critical
+    /// until its first run.
     fn is_refused_for_illness(&self, refusal: &Failure) -> bool {
         self.is_refused_for_check(refusal) && !self.may_agent_be_restarting()
     }
@@ -207,8 +217,8 @@ impl ConsulGroup {
         id.is_some_and(|id| refusal.has(&Cause::CriticalCheck(id.clone())))
     }
 
-    /// Clears the cached name of the Consul node on which sessions are created. The next session is
-    /// then created on the node of whichever agent handles the request.
+    /// Forgets on which Consul node sessions are created, and which agent has the daemon's liveness
+    /// check. The next session is then created on the node of whichever agent handles the request.
     pub(super) fn forget_session_node(&self) {
         self.set_session_node(None);
         if let Some(liveness) = &self.liveness {

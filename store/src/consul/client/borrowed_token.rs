@@ -20,16 +20,19 @@ use vip_core::sharing::OPERATIONS;
 use super::Client;
 use crate::consul::transport::Transport;
 
-/// A callback that tests whether a transport's token may create a session and write the given keys;
-/// `None` if Consul does not respond. It is injected into the client, because it is built on the
-/// client's own calls.
+/// A function that tests whether a transport's ACL token may create a session and write the given
+/// keys. It returns `None` if Consul does not respond.
+///
+/// The test is implemented on top of `Client`. Passing it in as a function pointer keeps the client
+/// from depending on that higher layer.
 pub(in crate::consul) type MayElect =
     for<'a> fn(Transport, &'a [String]) -> BoxFuture<'a, Option<bool>>;
 
-/// The maximum number of keys for which one Consul transaction can test write permission.
+/// The maximum number of keys whose write permission can be tested in one Consul transaction.
 ///
-/// The transaction tries to write the keys, but must change nothing. So two of its operations are
-/// used for conditions that cannot both be true, which forces a rollback.
+/// The test must change nothing, so it forces a rollback with two contradictory conditions: that a
+/// key exists, and that it does not. Those take up two of the operations that Consul allows per
+/// transaction.
 pub(in crate::consul) const KEYS: usize = OPERATIONS - 2;
 
 /// The warning and the advice that the log and `doctor` print when vip-manager's token is not used.
@@ -85,9 +88,10 @@ impl Client {
         timeout(max_wait, choice).map(drop).boxed()
     }
 
-    /// Tests whether Consul grants the election's permissions with the current choice, which is
-    /// either vip-manager's token or no token. If it does not, tests the other choice, and switches
-    /// to it if that one has all the permissions.
+    /// Chooses between sending the token from vip-manager's config file and sending no token.
+    ///
+    /// The option in use is tested first: may it create a session and write the groups' keys? If
+    /// not, the other option is tested, and is used from then on if it passes.
     async fn try_both(&self, refused: Option<String>) {
         let transport = self.transport();
         let (Some(borrowed), Some(may_elect)) = (transport.borrowed(), self.shared.may_elect)

@@ -84,10 +84,10 @@ impl<'a> Transaction<'a> {
             flags: LOCK_FLAG,
         };
         let list = self.texts.voters_key.as_str();
-        // Translates what the change does with the `voters` key into a pair:
+        // Translates a `VotersChange`, which says what must happen to the group's `voters` key.
+        // Returns two values:
         //
-        // - The lock's new Consul flags. If the `voters` key is kept, they include the ID of the
-        //   list in it.
+        // - The new `Flags` for the lock's key. If the voter list stays, they contain its ID.
         // - The operation that checks or deletes the `voters` key, if one is needed.
         let voter_operations = |voters: &VotersChange| match voters {
             VotersChange::Ignored => (LOCK_FLAG, None),
@@ -248,9 +248,10 @@ impl<'a> Transaction<'a> {
                         Op::CheckSession(key, session),
                         Op::Unlock(trigger(VACANT.as_bytes()), session),
                     ],
-                    // No write is needed to stop a delayed acquire from this host. If another
-                    // session holds the lock, the index has already changed, so the acquire will
-                    // fail. If the key is not a lock, no host tries to acquire it.
+                    // An earlier request by this host to acquire the lock may still be in flight.
+                    // In these two states, no write is needed to stop it. If another session holds
+                    // the lock, the key's index has changed, so the request's compare-and-swap
+                    // fails. If the key is not a lock at all, no host sends such a request.
                     LockState::Held { index, .. } | LockState::NotALock { index, .. } => {
                         vec![Op::CheckIndex(key, *index)]
                     }

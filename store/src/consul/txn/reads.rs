@@ -47,7 +47,8 @@ pub enum KeyLookup {
 pub struct GroupKeys {
     /// The trigger key.
     pub key: KeyRead,
-    /// The keys below the trigger key that the token may read.
+    /// The group's other keys, those under `<group>/`. Any that the ACL token may not read are
+    /// omitted.
     pub below: PrefixRead,
 }
 
@@ -64,9 +65,10 @@ impl KeyLookup {
     pub(in crate::consul) fn into_read(self) -> Option<KeyRead> {
         let (index, entry) = match self {
             Self::Key(entry) => (entry.modify_index, Some(entry)),
-            // The result needs an index for the next blocking query, but a Consul transaction
-            // returns none for a missing key. Use 1, the lowest index. That query will then return
-            // immediately with the real index, which does no harm.
+            // A Consul transaction returns no index for a missing key, so use 1, the lowest.
+            //
+            // That does no harm. A blocking query that waits on this index returns at once, with
+            // the real index.
             Self::Missing => (1, None),
             Self::Hidden => return None,
         };

@@ -27,11 +27,10 @@ use crate::prefix_cache::Source;
 const LISTING_TIMEOUT: Duration = Duration::from_secs(2);
 const FOR_EACH_GROUP: Duration = Duration::from_millis(3);
 
-/// How long a group keeps its place in the queue for a fresh read of all keys.
+/// How long a group's request for a fresh read of the key prefix stays valid.
 ///
-/// If the group asks again within this time, that is a retry, and it can use the result of a read
-/// that is already in flight. If it asks later, it gets a new place, and must wait for a read that
-/// starts after that.
+/// If the group asks again within this time, that counts as a retry, and any read that started
+/// after the original request answers it. After this time, the group must wait for a new read.
 const POSITION_LIFETIME: Duration = Duration::from_secs(30);
 
 /// The queue of groups that wait for a fresh listing, and the progress of the listings.
@@ -64,9 +63,11 @@ struct Progress {
 }
 
 impl PrefixWatch {
-    /// Refreshes the cache for the group `key`: waits for a read of the whole key prefix from the
-    /// raft leader. Only a read that started after the group asked counts. Groups that wait at the
-    /// same time share one read.
+    /// Waits until the cache has fresh data for the group `key`, from a read of the whole key
+    /// prefix from the raft leader. Groups that wait at the same time share one read.
+    ///
+    /// The read must have started after the group was queued. That may be before this call: a group
+    /// is queued as soon as it is added, and stays queued across retries.
     pub(super) async fn refresh_from_leader(
         self: &Arc<Self>,
         client: &Client,

@@ -26,18 +26,19 @@ const PAUSE_AFTER_CHANGE: Duration = Duration::from_millis(10);
 /// load on Consul, which sends all keys under the prefix to every host on every change.
 const PER_KIB: Duration = Duration::from_micros(250);
 
-/// The bounds on the number of hosts, as used to compute the pause between two reads of the prefix.
+/// The range in which the number of hosts affects the pause between two reads of the key prefix.
 ///
-/// Every host fetches the same keys from Consul, so the pause grows with the number of hosts. It
-/// stops growing at `MANY_HOSTS`, or hosts would learn too late that a lock is free.
+/// Every host reads the same keys, so more hosts put more load on Consul. Above `FEW_HOSTS`, the
+/// pause therefore grows in proportion. It stops growing at `MANY_HOSTS`, or hosts would learn too
+/// late that a lock is free.
 const FEW_HOSTS: u32 = 5;
 const MANY_HOSTS: u32 = 20;
 
-/// The threshold for treating a key prefix as large. It is compared with the pause between two
-/// reads of the prefix, which grows with the amount of data.
+/// A key prefix counts as large if the pause between two reads of it exceeds this time. That pause
+/// grows with the amount of data.
 ///
-/// For a large prefix, the watch waits for changes with a cheap query for key names only. It
-/// fetches the values only after a change.
+/// A large prefix is watched with a cheap query for key names only. The values are fetched only
+/// after a change.
 const PAUSE_IF_LONG: Duration = Duration::from_millis(250);
 
 /// The maximum factor by which the pause between listings grows while Consul is slow. It is limited
@@ -66,8 +67,9 @@ struct ReadPermit {
 impl Stream {
     pub(super) async fn run(self) {
         self.prefix_watch.is_watched.wait().await;
-        // Each group asks for all keys of the prefix when it starts. Wait for that read instead of
-        // sending a duplicate. If it fails, the queries below report the error.
+        // Starting groups have already requested a read of the whole prefix. Let that read fill the
+        // cache, so that the loop below does not fetch the same keys at the same time. Ignore a
+        // failure here, since the loop reports its own errors.
         if self.prefix_watch.first_listing(&self.client).await.is_ok() {
             let pause = *lock(&self.prefix_watch.pause);
             sleep(pause).await;
@@ -153,10 +155,12 @@ impl Stream {
         })
     }
 
-    /// Guards against a lagging Consul server, since the cache is normally filled by stale reads.
-    /// Waits until the raft leader reports a change under the prefix. If the cache does not show
-    /// that change soon, fetches the listing from the raft leader. Returns the pause before the
-    /// next query.
+    /// Detects and corrects an outdated key cache. The cache is normally filled by stale reads,
+    /// which may come from a Consul server that lags behind.
+    ///
+    /// Waits until the raft leader reports a change under the prefix. If the cache does not catch
+    /// up soon, or the index has gone backwards, reads all keys from the raft leader instead.
+    /// Returns how long to pause before the next call.
     async fn compare(&self, index: &mut u64, begun: Instant) -> Result<Duration, Failure> {
         let read_permit = self.read_permit().await;
         let (name, capacity) = (&self.prefix_watch.name, self.prefix_watch.capacity());
@@ -229,9 +233,8 @@ fn pause_after(length: usize, hosts: usize, took: Duration) -> Duration {
     let [kib, hosts] = [length / 1024, hosts].map(|count| u32::try_from(count).unwrap_or(u32::MAX));
     let alone = PER_KIB * kib;
     let shared = alone * hosts.clamp(FEW_HOSTS, MANY_HOSTS) / FEW_HOSTS;
-    // `alone` is the pause based on the response size only, and `shared` is that pause scaled up by
-    // the number of hosts. Cap the scaling at `POLL_PAUSE`, which is already long. Only a very
-    // large response can make `usual` longer than that.
+    // The number of hosts must not raise the pause beyond `POLL_PAUSE`, which is already long. The
+    // size of the response alone may do so, if it is very large.
     let usual = shared.min(POLL_PAUSE).max(alone);
     (took * 2).clamp(usual, usual * IF_SLOW)
 }
