@@ -56,7 +56,8 @@ pub struct Cli {
     /// The flags that configure the daemon.
     pub flags: Flags,
     /// The number of trailing command-line arguments that were ignored. As in Go's flag package,
-    /// the daemon stops parsing at the first argument that is not a flag.
+    /// the daemon stops parsing at the first argument that is not a flag. It does so only if the
+    /// flags before that argument name a config file.
     pub ignored: usize,
     pub to: Option<String>,
     pub daemon: Option<String>,

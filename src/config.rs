@@ -148,8 +148,9 @@ pub struct Config {
     /// them.
     pub(crate) keeps_privileges: bool,
     /// Whether any config file sets `machine-file`, which marks a file that is copied unchanged to
-    /// all hosts. If so, the daemon adds a VIP that is new to its group only after probes have
-    /// shown that no other machine uses it.
+    /// all hosts. If so, the daemon adds a VIP that is new to its group only after probes for it
+    /// have gone unanswered for longer than a failover takes. Otherwise one unanswered probe is
+    /// enough.
     pub(crate) has_machine_file: bool,
     /// Warnings about other files in the config file's directory, such as a leftover copy. Only
     /// collected for a config file that sets `machine-file`.

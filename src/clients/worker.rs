@@ -30,7 +30,7 @@ const LIST_COST_FACTOR: u32 = 60;
 
 /// How many times an unchanged connection list is sent at the normal interval. It is repeated
 /// because a copy may be lost, or arrive before the receiver knows the leader. After that, it is
-/// sent only every 5 s, to limit the traffic of a thousand groups.
+/// sent only every 5 s, or not at all if it is empty, to limit the traffic of a thousand groups.
 const TIMES: u32 = 3;
 const REPEATED: Duration = Duration::from_secs(5);
 
@@ -255,9 +255,9 @@ impl Worker {
 
     /// Cleans up after removed VIPs before the process exits.
     ///
-    /// Sends each VIP's last list of client connections to the other hosts at once. Then waits
-    /// until the next leader has had time to announce the VIP, and closes the VIP's sockets.
-    /// Closing them earlier would make clients reconnect to this host.
+    /// Sends each VIP's last list of client connections to the other hosts at once. If another host
+    /// leads, waits until that host has had time to announce the VIP, and then closes the VIP's
+    /// sockets. Closing them earlier would make clients reconnect to this host.
     fn finish(&mut self) {
         let last = self.due(
             |listed_address| {
@@ -534,8 +534,11 @@ impl ListedAddress {
         sent
     }
 
-    /// Sends a sorted list of client connections to the other hosts. Once the same list has been
-    /// sent `TIMES` times, it is sent again only every `REPEATED`.
+    /// Sends a sorted list of client connections to the other hosts.
+    ///
+    /// While this host has the VIP, a list that has already been sent `TIMES` times is sent again
+    /// only every `REPEATED`, or not at all if it is empty. After the VIP's removal, the list is
+    /// always sent.
     ///
     /// The thread pauses after each burst of datagrams. `sent` counts the datagrams since the last
     /// pause, and the new count is returned.

@@ -127,8 +127,9 @@ fn execute_for_several(
                 {
                     return Err(error).context(NOTHING_DRAINED);
                 }
-                // The check failed for this daemon, but the others must still be drained. Only
-                // `--unless-last` makes the drain all-or-nothing.
+                // The check failed for this daemon, but the others must still be drained. The whole
+                // drain is abandoned only with `--unless-last`, or if the operator declines at the
+                // prompt.
                 Err(_) => {}
             }
         }

@@ -95,8 +95,9 @@ pub(super) fn find(
     let sources = load_config::sources(host_name, &environment, &read, &networks);
     let mut loaded = settings.with_permissions(|| config::load_usable(&cli.flags, &sources))?;
     let mistakes = loaded.as_ref().map_or_else(Some, |(_, some)| some.as_ref());
-    // Warn if errors in the files would make a restart of the daemon fail. Permission errors do not
-    // count, because the daemon may have more privileges at startup than it has now.
+    // Prepare a warning for the caller if errors in the files would make a restart of the daemon
+    // fail. Permission errors do not count, because the daemon may have more privileges at startup
+    // than it has now.
     let broken_file = mistakes
         .filter(|problems| !problems.lack_permission())
         .and_then(drift::broken_file);

@@ -50,8 +50,8 @@ impl Session {
     ///
     /// It is the fallback for the fast takeover, in which a standby acts on missed heartbeats
     /// without waiting for the leader's session to end. It applies if this host cannot block its
-    /// VIP with nftables. It also applies until the leader has written to the store which standbys
-    /// may do a fast takeover.
+    /// VIP with nftables. It also applies whenever the leader has no list in the store that allows
+    /// standbys to do a fast takeover.
     pub(crate) fn long_lock_delay(&self) -> Duration {
         self.lock_delay.max(LOCK_DELAY_MANAGED)
     }

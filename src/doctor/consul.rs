@@ -50,8 +50,9 @@ pub(crate) struct ConsulFacts {
     /// The local Consul agent's command line and config files; `None` if no agent process was
     /// found.
     pub agent_startup: Option<agent::AgentFacts>,
-    /// True if the client took an ACL token from vip-manager's config file, but has stopped sending
-    /// it, because Consul denied requests with that token and accepts them without.
+    /// True if vip-manager's config file has an ACL token, but the client does not send it. A test
+    /// has shown that this token lacks the permissions for an election, while requests without a
+    /// token have them.
     pub omits_token: bool,
 }
 

@@ -50,7 +50,8 @@ impl<S: Admin> Operator<'_, S> {
         Ok(self.views_when(self.groups, READY_TIMEOUT, open).await?)
     }
 
-    /// Returns the hosts that are expected to take over from `host` when it is drained.
+    /// Returns the hosts that are expected to take over from `host` when it is drained. The list is
+    /// empty if the drain goes ahead even without a successor, as with `--force` or in a script.
     ///
     /// The store accepts the drain only if none of these hosts has been drained meanwhile.
     /// Otherwise, hosts A and B could be drained at the same time, each on the assumption that the

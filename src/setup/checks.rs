@@ -259,7 +259,8 @@ fn missing_units(group: &Group) -> impl Iterator<Item = String> {
 ///
 /// If keepalived is only a backup for a VIP here, an error is added to `problems` instead.
 /// Migrating would be unsafe: when the keepalived master stops, this backup and vip-elector's new
-/// leader would both add the VIP.
+/// leader would both add the VIP. The same error is added if keepalived is configured for the VIP
+/// and is stopped but still enabled, or if it runs on a witness.
 pub(super) async fn keepalived<'a>(
     join: &JoinFile,
     groups: impl Iterator<Item = &'a Group>,

@@ -254,7 +254,8 @@ impl GroupKeys {
 
     /// Returns whether `address` is new to the group: etcd records under `held/` which VIPs the
     /// group has served, and this one is not among them. A host with a shared config file probes
-    /// such a VIP for conflicts before adding it.
+    /// such a VIP for conflicts before adding it. Returns `false` if the group has no such records
+    /// at all.
     pub(super) fn is_new(&self, address: IpAddr) -> bool {
         let record = self.0.get(&format!("{HELD}{address}"));
         self.has_records() && record.is_none_or(Value::is_null)

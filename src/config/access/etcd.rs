@@ -90,7 +90,9 @@ fn login(reader: &mut Reader<'_>) -> Option<SecretString> {
     Some(format!("{name}:{}", password.expose_secret()).into())
 }
 
-/// Looks up the etcd password in the flags, then the environment, then the config files.
+/// Looks up the etcd password in the flags, then the environment, the config files and the systemd
+/// credentials. In Patroni mode, vip-manager's `etcd-password` setting overrides the `ETCDCTL_*`
+/// variables, even if it comes from the config file.
 ///
 /// The user name may include the password, as `user:password`. For example,
 /// `--etcd-user=bob:secret` counts as a password from a flag, and so overrides one from the

@@ -83,8 +83,9 @@ pub(super) fn roots(
 /// Returns the path of the CA file or directory for the store, with the name of the option that set
 /// it.
 ///
-/// Flags take precedence over the environment, and the environment over config files. If one of
-/// these sets both a file and a directory, the file wins, as in Consul's client.
+/// On Consul, flags take precedence over the environment, and the environment over config files. If
+/// one of these sets both a file and a directory, the file wins, as in Consul's client. On etcd,
+/// only a file can be set, and `etcd_ca` gives the precedence.
 fn trusted(reader: &mut Reader<'_>) -> Option<(&'static str, Written)> {
     if reader.store == StoreKind::Etcd {
         return Some((ETCD_CA_FILE.name, etcd_ca(reader)?));

@@ -8,8 +8,10 @@ use crate::doctor::report::{Findings, Subject};
 use crate::doctor::{AS_ROOT, address, election, owner, verdict};
 use crate::status::verdict::{Kind, Verdict, removed};
 
-/// Appends one group's findings to `findings`. `verdict` is the group's failover assessment from
-/// `status`. It is used to suppress advice that would be harmful right now, for example during a
+/// Appends one group's findings to `findings`.
+///
+/// `verdict` is the group's failover assessment from `status`. It is reported among the findings.
+/// It is also used to suppress advice that would be harmful right now, for example during a
 /// migration from keepalived.
 pub(super) fn evaluate(
     facts: &GroupFacts,

@@ -356,9 +356,9 @@ fn health(
     let check = part.node.as_ref().and_then(|node| data.checks.get(node));
     match (check_id, check) {
         (Some(id), Some(Some(check))) if check.state == CheckState::Critical => {
-            // Consul does not report when a check turned critical. But a critical check ends the
-            // host's session, and its daemon then publishes why it cannot lead, with a timestamp.
-            // Use that timestamp if the session is gone.
+            // Consul does not report when a check turned critical. But if the check has ended the
+            // host's session, its daemon publishes why it cannot lead, with a timestamp. So use
+            // that timestamp if the session is gone.
             let word = part
                 .why_not_leading
                 .as_ref()

@@ -57,8 +57,8 @@ pub struct GroupView {
     pub last_move: Option<Move>,
     /// The hosts of the group, sorted by trigger value.
     pub hosts: Vec<HostView>,
-    /// The unfit or drained hosts whose daemons are running. They cannot lead, but can still extend
-    /// the leader's lease by replying to its heartbeats.
+    /// The unfit or drained hosts that can still extend the leader's lease by replying to its
+    /// heartbeats. Their daemons are running and have published a machine ID, which vouching needs.
     #[serde(skip)]
     pub members: Vec<String>,
     /// Human-readable notes: why there is no leader, why this host is not the leader, and anything
