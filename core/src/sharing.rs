@@ -286,9 +286,9 @@ impl Sharing {
         }
     }
 
-    /// Handles a call that neither reads nor writes the lock, such as a call about the session, by
-    /// merging it with equal calls of other groups. The call is completed immediately if it needs
-    /// no request to the store.
+    /// Handles a call that is neither a consistent read nor a change of keys, such as a call about
+    /// the session, by merging it with equal calls of other groups. The call is completed
+    /// immediately if it needs no request to the store.
     fn share(&mut self, ticket: Ticket, group: LocalGroupId, call: Call, timeout: Duration) {
         let class = self.classes.get(&group).copied();
         let needed = match (&call, class) {

@@ -101,8 +101,9 @@ pub struct GroupRead {
     pub index: u64,
     /// The hosts that are fit to lead. An entry that no session holds is left out.
     pub candidates: Vec<Candidate>,
-    /// The witnesses: hosts that never lead, and only help the leader to keep the VIP while the
-    /// store is down. Read from the keys `<trigger key>/witnesses/<trigger value>`.
+    /// The witnesses: hosts that never lead, but act as voters. They promise not to take the lock,
+    /// so that the leader can keep the VIP while the store is down. Read from the keys
+    /// `<trigger key>/witnesses/<trigger value>`.
     pub witnesses: Vec<Candidate>,
     /// The running hosts that are not candidates. Read from the keys
     /// `<trigger key>/members/<trigger value>`.

@@ -133,9 +133,9 @@ pub enum Rule {
     /// name or address, the leader forgets the old host. Without this rule, the new host's replies
     /// are credited to the old one, which therefore remains a voter.
     SecretHasOneHost,
-    /// A daemon that cannot lead, and so has no session, still registers itself in the store and
-    /// watches the lock. Without this rule, the leader would know only the hosts that are fit to
-    /// lead, and only hosts with a session would watch the lock.
+    /// Every running daemon registers itself in the store and watches the lock, even if it cannot
+    /// lead or has no session. Without this rule, the leader would not know the hosts that are
+    /// unfit to lead, and only hosts with a session would watch the lock.
     MemberNeedsNoSession,
     /// A leader that knows that it is unhealthy gives up the VIP. Without this rule, it does so
     /// only while the store confirms its lock.

@@ -89,7 +89,8 @@ pub struct Status {
     /// replied for seconds. A standby lists the leader, if its heartbeats do not arrive.
     pub unreachable_hosts: Vec<String>,
     /// Why a failover from this leader would take the long lock-delay instead of the fast takeover.
-    /// Set only if the leader has voters, which a fast takeover requires.
+    /// `None` if the fast takeover is enabled, or if this host does not lead. The value is
+    /// meaningful only if the leader has voters, which a fast takeover requires.
     pub long_lease_reason: Option<LongLeaseReason>,
     /// Whether the leader's VIP answers this standby's probes, or `None` if that is unknown.
     pub address_answers: Option<bool>,
@@ -98,8 +99,8 @@ pub struct Status {
     /// Whether this leader, while it was still a standby, found the VIP unreachable on the previous
     /// leader. If so, the VIP is not moved back automatically; only an operator can do that.
     pub came_unanswered: bool,
-    /// Another machine that already answers for the VIP, although the group has never had a leader.
-    /// This host does not take the lock while that machine answers.
+    /// Another machine that already answers for the VIP, although the trigger key is new and has
+    /// never shown a leader. This host does not take the lock while that machine answers.
     pub occupant: Option<Occupant>,
     /// The machine that still answers for the VIP, and so keeps this host from taking over although
     /// the store would allow it.

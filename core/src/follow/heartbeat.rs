@@ -27,8 +27,8 @@ pub struct Roster {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Times {
     /// How long a promise not to take the VIP lasts (L in the safety argument): Patroni's `ttl`
-    /// minus `loop_wait`. Patroni needs at least that long to replace a dead leader, so the promise
-    /// causes no extra delay.
+    /// minus `loop_wait`. If the leader kept renewing its key until it died, Patroni needs at least
+    /// that long to replace it, so the promise causes no extra delay.
     pub promise: Duration,
     /// The longest expected failover: the time for Patroni to replace a dead leader, plus the new
     /// leader's wait before it adds the VIP. A follower that announces that it uses only short (1

@@ -352,9 +352,9 @@ impl Machine {
                 Seen::Own { .. } | Seen::Vacant | Seen::Unlocked { .. } => return,
             }
         }
-        // If the previous read was more than a lock-delay ago, forget what earlier reads have
-        // shown. During the gap, the store may have been restored, or a host that this one has
-        // never heard of may have led.
+        // If the previous read was more than 4 s ago (the default lock-delay), start a new series
+        // of reads, and do not resume an expired lease. During the gap, the store may have been
+        // restored, or a host that this one has never heard of may have led.
         if self
             .seen
             .as_ref()

@@ -137,7 +137,8 @@ impl FollowerParams {
     }
 
     /// Returns the short interval for polling this host's Patroni just after the store has named
-    /// this host as the leader. The VIP is not added until Patroni confirms that.
+    /// this host as the leader. The wait before adding the VIP does not start while Patroni still
+    /// responds 503 ("not the leader").
     pub(super) fn alert(&self) -> Duration {
         self.at_most(ALERT_INTERVAL)
     }

@@ -60,8 +60,8 @@ pub struct HolderProbeParams {
 }
 
 impl OtherMachines {
-    /// Returns the initial state for a group with these VIPs. If the group has only one VIP, its
-    /// leader adds that VIP even if another machine has it.
+    /// Returns the initial state for a group with these VIPs. A VIP is withheld for an address
+    /// conflict only if `probes_before_adding` is set and the group has several VIPs.
     pub fn new(addresses: Vec<IpAddr>, probes_before_adding: bool) -> Self {
         let may_withhold = probes_before_adding && addresses.len() > 1;
         Self {

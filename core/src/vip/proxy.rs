@@ -10,8 +10,8 @@ use core::net::IpAddr;
 pub struct Answered {
     /// The machine answered for an address that only the probing host has. Not every proxy does.
     pub for_own: bool,
-    /// The machine also answered ARP or NDP requests for arbitrary addresses near the VIP, as a
-    /// proxy would. [`far_from`] picks such addresses.
+    /// The machine also answered ARP or NDP requests for other addresses that it is unlikely to
+    /// have, as a proxy would. [`far_from`] picks such addresses.
     pub for_others: bool,
     /// The machine answered an ARP probe for the VIP, which has no sender address. Proxy ARP does
     /// not answer those.

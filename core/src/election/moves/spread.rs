@@ -94,8 +94,8 @@ impl Balancer {
             .iter()
             .filter(|(host, of)| Some(*of) == of_leader && host != leader && is_settled(host))
             .filter(|_| !self.last_attempts.contains_key(name) && !has_just_come)
-            // If this host took over because the VIP was unreachable on the previous leader, keep
-            // the group here. The other host may lead few groups precisely because its network is
+            // If this host, as a standby, could not reach the VIP on the previous leader, keep the
+            // group here. The other host may lead few groups precisely because its network is
             // broken.
             .filter(|_| !group.came_unanswered);
         Some(Placement {

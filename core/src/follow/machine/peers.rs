@@ -244,9 +244,9 @@ impl Peers {
     fn covers(&self, peer: &Peer, sent: Timestamp) -> bool {
         let length =
             self.params.lock_delay * u32::from(self.params.keeps(Rule::LeaseEndsWithinPromise));
-        // A peer's promise not to take the VIP counts only if it arrived within about 1 s of
-        // `sent`. After that, the peer may have assumed that our lease had expired, and taken the
-        // VIP already.
+        // A peer's promise not to take the VIP counts only if it arrived no later than about 1 s
+        // after `sent`. After that, the peer may have assumed that our short lease had expired, and
+        // taken the VIP already.
         let is_in_time = Lease::new(FollowerParams::of_short_lease(), sent)
             .is_live(peer.reported.promised_since);
         is_in_time && sent + length <= peer.reported.promised_until
@@ -282,7 +282,8 @@ impl Peers {
         }
         // Any other way of extending the lease needs the local Patroni to say that it leads. Also
         // accept a primary that has lost its leader key and is retaking it in failsafe mode. That
-        // adds no risk, because we already accept a Patroni that has lost the key without noticing.
+        // adds no risk: a Patroni that had not noticed the loss would claim to lead for just as
+        // long as failsafe mode lasts.
         let own =
             own.filter(|answer| confirms_leader || is_failsafe && answer.is_primary_without_key())?;
         // If Patroni is paused and lists no other member, do not trust its claim to lead. A paused

@@ -15,9 +15,11 @@ use crate::follow::rules::Rule;
 
 #[derive(Debug)]
 pub(super) struct Wait {
-    /// The modify index of Patroni's leader key in the store, or `None` if the key is missing.
-    /// Without the key Patroni has no leader, and only the host that last had the VIP waits to get
-    /// it back.
+    /// The modify index of Patroni's leader key. If the reads go to Patroni's API instead of the
+    /// store, this identifies when PostgreSQL was started.
+    ///
+    /// `None` if the key is missing. Patroni then has no leader, and only the host that last had
+    /// the VIP waits to get it back.
     index: Option<u64>,
     /// When the wait's first read was sent. `read_at` is when its latest read was sent.
     pub(super) began: Timestamp,
@@ -178,10 +180,11 @@ impl Wait {
     }
 
     /// Returns the period that counts towards a new leader's wait before it adds the VIP.
-    /// Throughout that period, Patroni's leader key was unchanged, and the local Patroni never
-    /// responded 503 ("not the leader").
+    /// Throughout that period, Patroni's leader key was unchanged, and the local Patroni did not
+    /// deny that it leads. A Patroni that fails to respond does not deny it.
     ///
-    /// Returns `None` if the local Patroni's latest response was 503, or if it has yet to respond.
+    /// Returns `None` if no query of the local Patroni has completed during this wait, or if the
+    /// leader key exists and the latest response was 503 ("not the leader").
     pub(super) fn span(&self) -> Option<Span> {
         match self.patroni {
             Patroni::NotQueried => Some(self.key),

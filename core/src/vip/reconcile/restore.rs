@@ -44,9 +44,9 @@ pub(super) struct RestoreWait {
     own: OwnAddress,
     /// When the host's own address disappeared, if that happened while the VIP was meant to be up.
     lost_at: Option<Timestamp>,
-    /// The lock-delay of the last lease. The leader waits at least this long for its own address to
-    /// return before it steps down, because so short an outage disturbs clients less than moving
-    /// the VIP.
+    /// The lock-delay of the last lease, or the shorter one of the fast takeover if that is
+    /// available. The leader waits at least this long for its own address to return before it steps
+    /// down, because so short an outage disturbs clients less than moving the VIP.
     pub(super) lock_delay: Duration,
     /// Whether the VIP was up at the last read of the kernel, or after the last step.
     pub(super) is_up: bool,
