@@ -250,9 +250,10 @@ impl Machine {
     /// Returns whether the caller must report other machines' announcements of the VIP, as
     /// [`Event::Probed`]. Such a report makes this leader step down.
     ///
-    /// This is needed only at the start of a new group. Normally, its first leader probes for a
-    /// while beforehand to make sure that the VIP is unused. An operator can let it skip those
-    /// probes, and it then watches for a conflict while it leads.
+    /// This is needed only if a new group's first leader has taken over from another program on the
+    /// same host, such as keepalived. That leader has probed the VIP in advance, and has skipped
+    /// the wait that normally follows the program's removal of the VIP. It watches for a conflict
+    /// until that wait would have ended.
     pub fn heeds_claims(&self) -> bool {
         self.core.first_leader.skips_wait() && self.leads()
     }

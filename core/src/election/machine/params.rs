@@ -152,8 +152,8 @@ impl Params {
     /// peer missing.
     ///
     /// A short lease, as used for the fast takeover, lasts only while all listed peers reply. The
-    /// timeout is then at most half of the lease. That leaves the other half for removing the
-    /// missing peer from the list in the store.
+    /// timeout is then at most half of the lease. That leaves the other half for writing a new
+    /// voter list, which turns the fast takeover off and so allows a long lease.
     pub(crate) fn voter_timeout(&self) -> Duration {
         let interval = self.options.peer_interval.unwrap_or_default();
         let lease_params = &self.lease_params;

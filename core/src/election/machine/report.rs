@@ -99,8 +99,8 @@ impl Machine {
     /// Returns the names of the hosts that are connected to the store, but have sent this host no
     /// UDP datagram for a long time.
     ///
-    /// A leader checks all its peers, which should reply to its heartbeats. A standby checks only
-    /// the leader, which should send them.
+    /// A leader checks the candidates and witnesses, which should reply to its heartbeats. A
+    /// standby checks only the leader, which should send them.
     fn unreachable_hosts(&self) -> Vec<String> {
         let (core, now) = (&self.core, self.now);
         let sends_vouch_requests =

@@ -98,8 +98,9 @@ impl MachineContext {
             + last
     }
 
-    /// Returns when it is this host's turn to acquire the lock. Candidates of equal priority take
-    /// turns, starting at `free_at`.
+    /// Returns when it is this host's turn to acquire the lock. In a process with many groups,
+    /// candidates of equal priority take turns, starting at `free_at`. Otherwise this returns
+    /// `free_at`.
     fn acquire_at_among_equals(
         &self,
         own: &SessionId,

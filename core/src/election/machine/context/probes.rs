@@ -29,9 +29,9 @@ impl MachineContext {
             || !self.keeps(Rule::OnlyNamedHostPrepares)
     }
 
-    /// Returns whether this host is ready to take over the VIP from another program on the same
-    /// host, such as keepalived. An operator has named this host in a switchover, and it only has
-    /// to wait until that program removes its copy of the VIP.
+    /// Returns whether this host is to take over the VIP from another program on the same host,
+    /// such as keepalived. An operator has named this host in a switchover, and it is fit to lead,
+    /// but that program still has the VIP.
     pub(crate) fn inherits(&self) -> bool {
         self.blocker() == Some(&Blocker::Foreign)
             && self.is_named()
@@ -56,8 +56,9 @@ impl MachineContext {
         }
     }
 
-    /// Updates whether this host may lead a new group at once, instead of first probing for a while
-    /// that the VIP is unused. An operator allows that by naming the host in a switchover.
+    /// Updates whether this host skips the first leader's wait after another program, such as
+    /// keepalived, has removed the VIP from this host. It does so if an operator has named it in a
+    /// switchover. It then probes in advance, while that program still has the VIP.
     ///
     /// Call this at the start of each step of the state machine.
     pub(crate) fn update_skipped_wait(&mut self, now: Timestamp) {
@@ -76,9 +77,9 @@ impl MachineContext {
 
     /// Records that another machine has the VIP, which makes this host step down.
     ///
-    /// This is a safeguard for a new group. Its first leader normally makes sure beforehand that
-    /// the VIP is unused, but an operator can let it skip that check. For any other leader, this
-    /// function does nothing.
+    /// This is a safeguard for a new group's first leader that has probed the VIP in advance, and
+    /// has skipped the wait after another program removed the VIP from this host. It applies until
+    /// that wait would have ended. In any other case, this function does nothing.
     pub(crate) fn record_conflicting_host(&mut self, now: Timestamp, conflicting_host: Occupant) {
         self.update_skipped_wait(now);
         if !self.first_leader.skips_wait() || !self.keeps(Rule::PreparedLeaderStepsDown) {
@@ -154,7 +155,8 @@ impl MachineContext {
     /// previous leader no longer answers.
     ///
     /// The first leader of a new group normally skips this probe, because it has just run a longer
-    /// series of probes. If an operator has waived that series, this probe is needed after all.
+    /// series of probes. It does need this probe if it ran that series in advance, while another
+    /// program still had the VIP on this host.
     pub(crate) fn probes_for_old_holder(&self) -> bool {
         self.params.options.probes_before_adding
             && self.params.lease_params.keeps(Rule::VipIsProbed)
@@ -191,9 +193,9 @@ impl MachineContext {
     /// Makes a leader probe whether another machine has the VIP too. Listening is not enough,
     /// because that machine may never announce the VIP.
     ///
-    /// Only the first leader of a new group does this, and only if an operator has let it skip the
-    /// usual probes before its election. No timer is needed, because this runs whenever the store
-    /// confirms the lock.
+    /// Only a new group's first leader does this, and only if it has probed in advance and skipped
+    /// its wait, until that wait would have ended. No timer is needed, because this runs whenever
+    /// the store confirms the lock.
     pub(crate) fn probe_for_conflicting_host(&mut self, now: Timestamp) {
         let is_wanted = self.first_leader.skips_wait() && self.probes_for_old_holder();
         // Start probing only once the VIP is up here. From then on, other machines' announcements

@@ -45,9 +45,10 @@ pub(crate) struct FirstLeader {
     is_ahead: bool,
     /// The end of the period in which this host steps down if another machine has the VIP.
     ///
-    /// An operator can let this host take over from a local program, such as keepalived, without
-    /// first waiting for the VIP to stay unused. This period replaces that wait, and ends when it
-    /// would have. `None` if no wait is being skipped.
+    /// An operator can let this host probe in advance, while a local program such as keepalived
+    /// still has the VIP. The host then does not wait again after that program has removed the VIP.
+    /// This period replaces that wait, and ends when it would have. `None` if no wait is being
+    /// skipped.
     skipped_until: Option<Timestamp>,
     /// Another machine that was found to have the VIP. Set until this host has stepped down because
     /// of it.
@@ -60,15 +61,15 @@ impl FirstLeader {
         self.probed_at = None;
     }
 
-    /// Returns whether this host is currently skipping the wait before a group's first election,
-    /// because an operator has named it in a switchover. Becomes `false` when the normal wait would
-    /// have ended.
+    /// Returns whether this host is skipping the wait that normally starts when another program
+    /// removes the VIP from this host. It does so if a switchover has let it probe in advance.
+    /// Becomes `false` when that wait would have ended.
     pub(crate) const fn skips_wait(&self) -> bool {
         self.skipped_until.is_some()
     }
 
-    /// Updates whether this host may become a new group's leader without first waiting for the VIP
-    /// to stay unused.
+    /// Updates whether this host probes in advance, while another program still has the VIP here,
+    /// and whether it skips the wait after that program has removed the VIP.
     ///
     /// - `has_foreign_vip`: another program, such as keepalived, has the VIP on this host.
     /// - `is_named`: a switchover request names this host.

@@ -94,8 +94,11 @@ impl PlannedMoves {
         });
     }
 
-    /// If a handover was waiting for vip-manager to remove the VIP, and the VIP is now gone,
-    /// removes and returns that handover. The leader can then carry it out.
+    /// Removes and returns the pending handover once its wait for vip-manager has succeeded. The
+    /// leader can then carry it out.
+    ///
+    /// The wait succeeds when the VIP is gone. It also succeeds at its timeout, unless the VIP was
+    /// seen where it would conflict with the next leader's copy.
     pub(crate) fn take_cleared(&mut self) -> Option<(StepDownReason, HandoverPlan)> {
         let cleared = self.pending.take_if(|pending| pending.plan.has_vacated)?;
         Some((cleared.step_down_reason, cleared.plan))

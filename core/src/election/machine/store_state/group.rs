@@ -145,8 +145,7 @@ impl Group {
         candidates.chain(self.members.iter().map(|one| one.value.as_str()))
     }
 
-    /// Returns the registrations of all hosts that have a live session, both candidates and
-    /// witnesses.
+    /// Returns the registrations that a session holds: those of the candidates and the witnesses.
     pub(crate) fn held_entries(&self) -> impl Iterator<Item = &Candidate> {
         self.candidates.iter().chain(&self.witnesses)
     }

@@ -130,8 +130,8 @@ const REMEMBERED: usize = 16;
 /// A detected restore: the store shows an older state of the key again.
 #[derive(Debug)]
 struct Restored {
-    /// The store index that separates old writes of the lock from new ones: any higher index was
-    /// written after the restore.
+    /// Only a state of the lock with an index above this one can have been written after the
+    /// restore.
     ///
     /// - Consul's indexes keep rising across a restore, so this is the lock's highest index seen so
     ///   far.
@@ -347,9 +347,9 @@ impl History {
     /// have already done so. This host must then not end the leader's session, which would only
     /// delay them.
     ///
-    /// The leader gives that permission in its voter list. If the list has disappeared, assume that
-    /// it did: a takeover deletes the list, and this host may see the deletion before it sees the
-    /// lock's new holder.
+    /// The leader gives that permission in its voter list. If the lock refers to a list that this
+    /// host has not read, or that has disappeared, assume that the list gives it. A takeover
+    /// deletes the list, and this host may see the deletion before it sees the lock's new holder.
     pub(crate) fn is_for_voters_to_take(&self, leader: &SessionId, group: &Group) -> bool {
         let (lock, held_under) = (&self.lock, self.held_under);
         let list = group.voters().map(|read| &read.voters);
@@ -495,8 +495,8 @@ impl History {
     /// Starts a delay after the store was restored from a snapshot. A leader elected after the
     /// snapshot may still have the VIP, so the delay must outlast its lease.
     ///
-    /// Any store index above `index` was written after the restore. Such a write can show that a
-    /// host has taken the lock since, which may end the delay early.
+    /// Only a state of the lock with an index above `index` can show that a host has taken the lock
+    /// since the restore, which may end the delay early.
     fn wait_for_forgotten_leader(&mut self, now: Timestamp, index: u64, basis: WaitBasis) {
         let mut wait = basis.longest_wait;
         if basis.lacks_lock_delay {

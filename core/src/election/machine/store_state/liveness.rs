@@ -94,9 +94,9 @@ impl Liveness {
         };
         let interval = lease_params.refresh_interval(ttl);
         let wrong = self.registered_leads != Some(leads);
-        // The liveness check is refreshed only when a response from the store arrives, which
-        // happens about once per interval. So refresh it even if this response is slightly early.
-        // Waiting for the next one would nearly double the time between refreshes.
+        // A refresh needs a sign of life, such as a response from the store, and there is about one
+        // per interval. So refresh the check even if this one is slightly early. Waiting for the
+        // next one would nearly double the time between refreshes.
         let due = self
             .refreshed_at
             .is_none_or(|at| now >= at + interval * 3 / 4);

@@ -26,9 +26,12 @@ pub(crate) struct Vouching {
     /// with a new one.
     tenure: VecDeque<SessionId>,
     list: Option<ListNumber>,
-    /// Whether this host believes that the group has no leader, and so extends no host's lease. For
-    /// example, the lock is missing or was released. Or the leader's session has ended, and it had
-    /// listed no peers that could extend its lease.
+    /// Whether this host currently extends no host's lease. That is so in these cases:
+    ///
+    /// - The lock was last seen missing, released or `(vacant)`, or the key was not a lock.
+    /// - The leader's session has ended, and it had listed no peers that could extend its lease.
+    /// - `refuse` was called, because this host's own session holds the lock after the store was
+    ///   restored from a snapshot.
     is_vacant: bool,
     /// The sessions of former leaders. This host no longer extends their leases.
     over: VecDeque<SessionId>,

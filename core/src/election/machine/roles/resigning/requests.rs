@@ -118,8 +118,8 @@ impl Resigning {
                 let leads_again = result.is_err() && !core.keeps(Rule::SpentSessionNeverLeads);
                 if leads_again && !core.departure.is_stopping() {
                     // Only the simulation gets here. It breaks a safety rule on purpose, by reusing
-                    // a session after a failed attempt to give up the lock. The session's name can
-                    // be empty, because it is only ever written to disk.
+                    // a session after a failed attempt to give up the lock. The session needs no
+                    // name, because without that rule it is not marked on disk as given up.
                     let session = Session::adopted(core, String::new(), self.session.clone(), now);
                     return Some(State::InSession(session));
                 }

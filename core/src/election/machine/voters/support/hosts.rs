@@ -15,9 +15,9 @@ use crate::election::rules::Rule;
 use crate::election::time::Timestamp;
 use crate::election::voters::{Host, MachineId, VoterKind};
 
-/// How long a standby that has stopped answering heartbeats is presumed dead. The store removes a
-/// dead standby within this time. One that is still registered afterwards is alive, and only its
-/// datagrams are being lost.
+/// How long a standby that has stopped answering heartbeats is presumed dead. With the default
+/// `ttl`, the store removes a dead standby within this time. One that is still registered
+/// afterwards is considered alive, with only its datagrams being lost.
 const PRESUMED_DEAD_FOR: Duration = Duration::from_secs(30);
 
 #[derive(Debug)]
@@ -106,9 +106,9 @@ impl VoterSupport {
             && silence.is_some_and(|silence| missed < silence && silence < PRESUMED_DEAD_FOR)
     }
 
-    /// Returns the names of the peers that have a live session in the store, but have answered no
-    /// heartbeat for seconds. Time before `since`, when this host became the leader, is not
-    /// counted.
+    /// Returns the names of the candidates and witnesses that have answered no heartbeat for
+    /// seconds, although they reach the store. Time before `since`, when this host became the
+    /// leader, is not counted.
     pub(crate) fn unreachable_hosts(
         &self,
         now: Timestamp,
