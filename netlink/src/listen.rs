@@ -65,8 +65,9 @@ impl Listener {
             .map_err(refused)
     }
 
-    /// Makes this listener set [`Claim::is_answer`] for every unicast ARP reply. By default, the
-    /// flag is set only for a reply to an ARP probe, which is a request from 0.0.0.0.
+    /// Makes this listener set [`Claim::is_answer`] for every unicast ARP reply that is not
+    /// gratuitous. By default, an ARP reply gets the flag only if it answers a probe, which is a
+    /// request from 0.0.0.0.
     #[must_use]
     pub const fn marking_all_answers(mut self) -> Self {
         self.marks_all_answers = true;

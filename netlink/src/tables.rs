@@ -125,8 +125,8 @@ impl Tables {
     }
 
     /// Returns when `address` was last refreshed, provided that it looks like one of our VIPs: it
-    /// was given a lifetime of at most [`crate::Lifetime::MAX`]. This is how VIPs that an earlier
-    /// process left behind are recognised.
+    /// was given a lifetime of at most [`crate::Lifetime::MAX`]. This helps to recognise a VIP that
+    /// an earlier process left behind without our protocol ID.
     ///
     /// The time comes from the last full dump of the kernel's addresses, so the result is `None` if
     /// the address has changed since.
@@ -159,7 +159,7 @@ impl Tables {
     }
 
     /// Returns empty tables, to be filled from a new dump. They keep what a dump cannot tell: the
-    /// event counters, and which addresses this process added.
+    /// event counters, and which addresses are known to be ours.
     pub(crate) fn emptied(&self) -> Self {
         Self {
             moves: self.moves.clone(),

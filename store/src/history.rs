@@ -318,8 +318,9 @@ impl History {
 
     /// Records that `leader` lost the leadership because it stopped responding at time `since`.
     ///
-    /// This is added as the cause of the first history entry after `since` in which another leader
-    /// replaced it. That need not be the latest entry, since the host may lead again by now.
+    /// This is added as the cause of the first history entry after `since` that names this host as
+    /// the previous leader. That need not be the latest entry, since the host may lead again by
+    /// now.
     fn depose(&mut self, leader: &str, since: &str) {
         let mut later = self.moves.iter_mut().filter(|moved| *moved.at > *since);
         match later.find(|moved| moved.from.as_deref() == Some(leader)) {

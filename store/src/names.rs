@@ -53,8 +53,8 @@ struct Known {
     problem: Option<String>,
     begun_at: Option<Instant>,
     in_flight: bool,
-    /// When the IP address in use last answered a request, or when we started to use it, whichever
-    /// is later.
+    /// When a request last got a response, or when `record_request` last switched to another IP
+    /// address. It starts as the time of the first recorded request.
     ///
     /// If that is too long ago, `record_request` switches to the next IP address that the name
     /// resolves to.

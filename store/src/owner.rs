@@ -47,8 +47,7 @@ impl Owner {
         format!("refusing to use the trigger key: {whose}; {instead}")
     }
 
-    /// Builds the `NotALock` details for a trigger key that belongs to another program. The
-    /// election and the CLI commands never write to a key that is reported as `NotALock`.
+    /// Builds the `NotALock` details for a trigger key that belongs to another program.
     fn not_a_lock(&self, key: &str, delete: String) -> NotALock {
         NotALock {
             difference: match self {
@@ -60,8 +59,9 @@ impl Owner {
         }
     }
 
-    /// Returns the state `NotALock` for a key that belongs to another program, so that the election
-    /// does not write to it.
+    /// Returns the state `NotALock` for a key that belongs to another program. In that state, a
+    /// group that is starting stops, and the commands that move the VIP refuse to act. A group that
+    /// is already running is kept from writing by `Guarded` instead.
     ///
     /// `seen` is the state that was actually read; only its index is kept. `delete` is the shell
     /// command that deletes the key.

@@ -117,8 +117,8 @@ impl Renewals {
         // packet. So a drop normally means success, although the host's firewall may have dropped
         // it instead.
         //
-        // `Purpose::Renew` has no effect once the previous timeout has expired. So in that case,
-        // also check that the timeout we last set is still running.
+        // `Purpose::Renew` has no effect once the previous timeout has expired. So trust such a
+        // renewal only if the timeout that we last set is still running.
         let is_live = self.is_dropped(address, &steps::packet(address, purpose, step))?
             && (purpose == Purpose::Hold || self.lasts(address, Duration::ZERO));
         if is_live {

@@ -50,12 +50,13 @@ const SIZE: u32 = 4096;
 /// The sets' default timeout. It applies to elements loaded from a saved ruleset without one.
 const TIMEOUT: Duration = Duration::from_secs(6);
 
-/// How much longer a VIP's timeout is in the nftables set `held` than in the set `live`. A VIP's
-/// packets are dropped while it is in `held` but not in `live`.
+/// How much longer a VIP's timeout is in the nftables set `held` than in the set `live`, except
+/// that the timeout in `held` never exceeds `TIMEOUT`. A VIP's packets are dropped while it is in
+/// `held` but not in `live`.
 ///
 /// Normally the daemon makes the entry in `held` permanent right after adding it, so that an
 /// expired VIP stays blocked until it is released. If the daemon dies before it can do that, the
-/// blocking lasts only this long.
+/// blocking lasts at most this long.
 const HELD_LONGER: Duration = Duration::from_secs(3);
 
 /// Tags by which an early nftables chain passes information to a later one, in the packet's

@@ -29,7 +29,7 @@ pub(super) enum Operation {
 impl Operation {
     /// Returns, for error messages, the ACL rules that this operation needs. `about` is the trigger
     /// key or the node to name in the rules. If it is `None`, a placeholder such as `<trigger key>`
-    /// is used.
+    /// is used. Some operations ignore `about`, because their rules are always the same.
     fn right(self, about: Option<&str>) -> String {
         let key = about.unwrap_or("<trigger key>");
         let rule = match self {
@@ -140,8 +140,8 @@ impl Request {
         self.segments.first().is_none_or(|first| first != "status")
     }
 
-    /// Returns whether the election cannot work if Consul denies this request. That applies to
-    /// creating or renewing this host's session, reading a key, and transactions.
+    /// Returns whether this request may need a permission that the election depends on: the one for
+    /// this host's session, or for a trigger key.
     pub(super) const fn is_vital(&self) -> bool {
         matches!(
             self.operation,

@@ -43,8 +43,9 @@ const POLL_PAUSE: Duration = Duration::from_secs(1);
 /// Limits on waiting for the key cache to catch up.
 ///
 /// The cache is filled by reads with Consul's `stale` mode, so it can lag behind the raft leader.
-/// We wait for it for `SHOWN_WITHIN`, plus `SHOWN_FOR_EACH_GROUP` per group, and check its progress
-/// every `READ_PAUSE`. If it is still behind, the keys are fetched from the raft leader instead.
+/// We wait for it for `SHOWN_WITHIN`, plus `SHOWN_FOR_EACH_GROUP` per group, plus twice the current
+/// pause between those reads. We check its progress every `READ_PAUSE`. If it is still behind, the
+/// keys are fetched from the raft leader instead.
 const SHOWN_WITHIN: Duration = Duration::from_millis(500);
 const SHOWN_FOR_EACH_GROUP: Duration = Duration::from_micros(500);
 const READ_PAUSE: Duration = Duration::from_millis(50);

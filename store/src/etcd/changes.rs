@@ -145,8 +145,9 @@ fn txn(writer: &Writer<'_>, texts: &Texts, change: &Change) -> Option<Txn> {
             let lease = lease_of(session)?;
             compares.extend(lock.unchanged(Some(*index)));
             // Require that this session still holds the lock, by checking that its etcd lease is
-            // attached to `<trigger key>/lock`. If an operator has deleted that key manually, check
-            // that the lease is attached to the trigger key itself.
+            // attached to `<trigger key>/lock`. If all keys below the trigger key were deleted
+            // manually, only the trigger key's lease still identifies the holder, so check that
+            // lease instead.
             compares.push(match is_held_at(*index) {
                 true => lock.held_by(lease),
                 false => holds(&lock.trigger, lease),

@@ -23,12 +23,12 @@ const GROUPS: usize = OPERATIONS / 2;
 /// How many transactions are under way at once.
 const AT_ONCE: usize = 8;
 
-/// The extra response size allowed for a transaction that reads groups, in bytes. It leaves room
-/// for the transaction's per-key overhead.
+/// The extra response size allowed for a transaction that reads groups, in bytes.
 ///
-/// The limit deliberately does not shrink when fewer groups are read. A command may read many
-/// groups, change one, and then read only that one to check the result. If the first response was
-/// within the limit, the second must be too.
+/// A command may read a group with an ordinary query, change it, and then read the result in a
+/// transaction. If the first read fits its limit, the second must fit too. But a transaction's
+/// response is longer for the same keys. So this allowance covers that difference, and does not
+/// shrink when fewer groups are read.
 const EXTRA_CAPACITY: usize = GROUPS * 64 * 1024;
 
 /// The result for one key of a multi-key read.
