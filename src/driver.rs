@@ -338,7 +338,7 @@ impl<S: Store, C: Clock, M: SessionRecorder, O: Peers> Driver<S, C, M, O> {
     /// to switch to a long lease.
     ///
     /// In the delayed case, the returned event is the leader's newest unprocessed heartbeat, if
-    /// any, because it shows whether the leader has already switched.
+    /// any. It shows whether the leader's lease is short, and so whether the delay is needed.
     fn announce_stop(&mut self) -> Option<Event> {
         let Some(notice) = self.pacing.stop_notice else {
             return Some(Event::Stop);

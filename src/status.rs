@@ -177,8 +177,8 @@ pub struct GroupReport {
     /// Another machine that has recently claimed one of the VIPs that this host holds.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub conflict: Option<AddressConflict>,
-    /// Set if the leader's VIP does not reply to probes. A leader reports the results of its
-    /// standbys' probes, and a standby reports its own.
+    /// Set if probes of the leader's VIP go unanswered. On the leader, that means that at least one
+    /// standby gets no reply. A standby reports only its own probes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unanswered: Option<UnansweredAddress>,
     /// Why Hetzner has not confirmed that it routes the VIP to this leader, as a sentence.

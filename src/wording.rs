@@ -26,8 +26,8 @@ pub(crate) struct Wording {
     /// The store's name in messages.
     pub(crate) title: &'static str,
     /// Whether the store is the etcd that `join` installs for vip-elector alone. Messages then
-    /// avoid suggesting etcdctl, because the operator has only vip-elector's commands for that
-    /// etcd.
+    /// suggest vip-elector's own commands instead of etcdctl. The exception is advice to delete a
+    /// key, to which `with_endpoints` adds the flags for that etcd.
     pub(crate) is_private: bool,
     /// What the store grants permissions to: a "token" or a "user".
     pub(crate) account: &'static str,

@@ -59,8 +59,10 @@ pub(super) struct GroupRuntime {
     pub(super) snapshot_tx: watch::Sender<Snapshot>,
     /// Limits the number of concurrent handovers across all groups of the process.
     pub(super) handover_permits: Arc<Semaphore>,
-    /// Receives the result of a read of the group's lock that is made while other groups are still
-    /// being prepared, so that the election need not read it again at startup.
+    /// Receives the result of an early read of the group's lock, made while other groups are still
+    /// being prepared. A result is stored only if the lock is abandoned (free, but not cleanly
+    /// released). The election then counts the lock-delay from that read, and so can take the lock
+    /// sooner.
     pub(super) lock: LockToConfirm,
 }
 

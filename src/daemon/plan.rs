@@ -62,8 +62,9 @@ pub(super) struct GroupPlan {
     pub(super) lease_params: LeaseParams,
     /// Whether the group's VIPs should be protected by the nftables fence, if the host has one.
     pub(super) wants_fence: bool,
-    /// The setting, if any, that keeps this group from using a short leader lease. Without a short
-    /// lease, standbys cannot take over as soon as the leader's heartbeats stop.
+    /// The setting, if any, that keeps this group from using a short leader lease. That rules out
+    /// fast takeover, in which a standby takes the lock without waiting for the leader's session to
+    /// end.
     pub(super) obstacle: Option<ShortLeaseObstacle>,
     /// The options of the election's state machine. This host's contact address and health are
     /// filled in when the group starts.

@@ -54,9 +54,9 @@ pub(super) async fn check(
         vips.retain(|vip| owner(vip).is_none_or(|before| before.name() == group.name()));
         dropped_vips(&snapshot.borrow(), group, new.has_machine_file)?;
         let occupant = *prober.occupants(&vips, true).await.first()?;
-        // A new VIP is in use on another machine. That may be a host of this group, which became
-        // leader during our probes. The reload may then be harmless, so check against the latest
-        // status whether it would still drop any VIPs.
+        // A new VIP is in use on another machine. That may be a host of this group, which began to
+        // lead with the new VIP during our probes. So check again, with the latest status, whether
+        // the reload would drop all VIPs that the group serves.
         let dropped = dropped_vips(&snapshot.borrow(), group, new.has_machine_file)?;
         Some(format!(
             "{} would drop {} for a VIP that is in use: {occupant}; fix the config file, or first \

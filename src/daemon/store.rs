@@ -39,8 +39,8 @@ pub(super) fn connect(
     })
 }
 
-/// Returns a store client for CLI commands such as `status`. Unlike the daemon's connection, this
-/// client does not take part in elections.
+/// Returns a store client that takes no part in elections. CLI commands such as `status` use it, as
+/// do Patroni mode and the test of a reload's health checks.
 pub(crate) fn client(config: &Config) -> Result<AdminClient, AccessError> {
     client_on(config, None)
 }

@@ -60,7 +60,7 @@ pub(crate) struct Host {
     pub since: SystemTime,
     /// Whether the host already had its current role when this daemon first saw it.
     pub already: bool,
-    /// The role that the host has registered in the store, such as standby or drained. Unlike
+    /// The host's role according to its keys in the store, such as standby or drained. Unlike
     /// `part`, this ignores who holds the lock.
     entry: HostState,
     /// The host's previous role, when that role began, and whether that time is only our first
@@ -152,8 +152,9 @@ impl Hosts {
         self.record(at, entries(read), why);
     }
 
-    /// Records the role that each host has registered in the store, such as standby or drained.
-    /// Known hosts that are missing from `entries` become `HostState::Out`.
+    /// Records each host's role, such as standby or drained, regardless of who leads. `entries`
+    /// comes from the group's keys in the store or, in Patroni mode, from Patroni's members. Known
+    /// hosts that are missing from `entries` become `HostState::Out`.
     pub(super) fn record(
         &mut self,
         at: SystemTime,

@@ -1,7 +1,7 @@
 //! Driver: decides when a daemon in Patroni mode takes over a VIP that vip-manager has added.
 //!
-//! The daemon keeps a VIP only while it knows which host Patroni has made the primary. So it takes
-//! over only when it knows that; otherwise it would adopt a working VIP and then have to remove it.
+//! The daemon takes over only while it can determine Patroni's leader. Otherwise it could not get a
+//! lease for the VIP, and would have to remove a working VIP from the primary.
 
 use std::net::IpAddr;
 use std::sync::Arc;

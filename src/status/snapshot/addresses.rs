@@ -104,8 +104,8 @@ impl Snapshot {
         };
         let mut named = read.vips.of(&holder.session).to_vec();
         // `named` has all VIPs in the leader's configuration, including new ones that the leader
-        // has not added yet. Leave those out. The store has a record for each that marks it as not
-        // in service.
+        // has not added yet. Leave out those that the store records as not served, such as a new
+        // VIP that another machine uses.
         if named.len() > 1 {
             named.retain(|address| was_held(read, *address) != Some(false));
         }

@@ -43,7 +43,8 @@ pub(crate) struct VerdictFacts<'a> {
     pub(crate) found: &'a [Reason],
     /// Whether a host that fails its Consul health check looks the same as one that is powered off.
     /// Such a host has no session, so only the daemon's own liveness check in Consul could show
-    /// that it runs. This is true if that check could not be registered.
+    /// that it runs. This is true if the local daemon has `check-id` set, and could not register
+    /// its liveness check.
     pub(crate) hides_failing_check: bool,
 }
 

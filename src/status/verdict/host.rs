@@ -55,9 +55,9 @@ pub(crate) fn reasons(store: &Wording, daemon: &GroupReport) -> Vec<Reason> {
         let state = if leads { Down } else { AtRisk };
         add(state, Kind::CutOff, CUT_OFF, IF_CUT_OFF);
     } else if leads && network.is_some_and(|network| network.reaches_neighbour == Some(false)) {
-        // This host leads, but gets no replies from its neighbours, and no standby can reach the
-        // VIP. The host may be cut off, or it may simply be the only machine on that network. So
-        // report `Unknown` and not `Down`.
+        // This host leads, but gets no replies from its neighbours, and no standby reports replies
+        // from the VIP. The host may be cut off, or it may simply be the only machine on that
+        // network. So report `Unknown` and not `Down`.
         add(Unknown, Kind::CutOff, CUT_OFF, IF_CUT_OFF);
     }
     if let Some(port) =

@@ -7,8 +7,9 @@
 pub(super) struct Rules {
     /// The kind's code in JSON. Programs depend on it, so it must not change.
     pub(super) code: &'static str,
-    /// Whether the repair advice is [delayed](super::repair_delay) until the problem has persisted.
-    /// True for problems that are inferred from missing replies, which may be transient.
+    /// Whether the repair advice is always [delayed](super::repair_delay) until the problem has
+    /// persisted. True for kinds that are always inferred from missing replies, and so may be
+    /// transient. For other kinds, the code that reports a problem may still delay its advice.
     pub(super) waits: bool,
     /// Makes this kind use another kind's timer, which measures how long a problem has lasted.
     ///

@@ -42,8 +42,9 @@ pub(crate) struct NetworkReport {
     /// reply for any group on the same interface ends the wait. False if the host cannot send
     /// probes.
     pub(crate) awaits_answer: bool,
-    /// Whether any other machine on the VIP's network replies to this leader. `None` if that was
-    /// not tested: the leader tests it only while no standby gets replies from the VIP.
+    /// Whether any other machine on the VIP's network replies to this leader. `None` if the test
+    /// was inconclusive or was not run. The leader runs it only while no standby gets replies from
+    /// the VIP.
     pub(crate) reaches_neighbour: Option<bool>,
     /// Whether a firewall appears to block this host's service port. The evidence is that
     /// connections work in one direction only: from this host to another host's service port, but

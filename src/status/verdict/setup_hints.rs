@@ -91,8 +91,8 @@ pub(super) fn next_setup_step(facts: &VerdictFacts<'_>, election: Election<'_>) 
 /// That is normal early in a migration: the etcd cluster that `join` installs has no quorum until a
 /// second machine has joined.
 pub(super) fn without_store(facts: &VerdictFacts<'_>, why: &str) -> Option<Reason> {
-    // Assume an unfinished setup only if the daemon is still getting its first session and knows of
-    // no leader. If the group has a leader, keepalived holding the VIP is a split brain instead.
+    // Assume an unfinished setup only if the daemon is still getting a session and knows of no
+    // leader. If the group has a leader, keepalived holding the VIP is a split brain instead.
     let daemon = facts.daemon.filter(|daemon| {
         daemon.role == Role::Joining && daemon.occupied.is_none() && facts.leader.is_none()
     })?;

@@ -49,9 +49,9 @@ pub(super) fn evaluate(
     });
     let has_reported =
         |host| HostReport::stored(entries, host).is_some_and(|report| report.network.is_some());
-    // Expect the standbys to write status reports only if the leader has written one recently.
-    // Daemons stop writing reports once they run more than 100 groups, and their last reports stay
-    // in the store.
+    // Expect the standbys to write status reports only if the leader has written one recently. A
+    // daemon that starts with more than 100 groups writes no reports, but those from before its
+    // restart stay in the store.
     let shares_reports = HostReport::stored(entries, leader)
         .and_then(|report| report.at)
         .is_some_and(|at| election.at.saturating_sub(at) <= HostReport::OUTDATED);
@@ -370,8 +370,9 @@ fn evaluate_vouching(
         verdict.push(AtRisk.because(Kind::ClosedPort, what, remedy));
     }
     // Report a risk if only one peer extends the leader's lease, and that peer also runs a store
-    // server. The server may become raft leader at any time. If that machine then fails, the leader
-    // loses both the store and its only peer, and drops the VIP.
+    // server. The server may become raft leader at any time. A leader normally drops such a peer
+    // from its voters, but not if it is the only one. If that machine then fails, the leader loses
+    // both the store and its only voter, and drops the VIP.
     let voters = others.iter().map(|entry| entry.value.as_str());
     if let [only] = Vec::from_iter(voters.filter(|host| *host != leader))[..]
         && facts.server_on(only, reports).is_some()

@@ -33,8 +33,8 @@ pub(crate) fn reason(vip: IpAddr) -> Reason {
     )
 }
 
-/// Returns the problems in another host's `report` that say that it still has the VIP without being
-/// the leader.
+/// Returns the problems in a host's `report` that say that it still has the VIP without being the
+/// leader.
 ///
 /// `Kind::StrayVip` is serialized with the general split-brain code, `two-holders`, so it is parsed
 /// as `Kind::TwoHolders`. Matching that is safe, because a host that does not lead publishes the
