@@ -299,8 +299,9 @@ impl Driver {
                     allows_stale_read: self.machine.is_stale_read(sent),
                 };
                 // An unhealthy host declines a replica VIP, because another PostgreSQL replica can
-                // serve it. It does so by pretending that the VIP belongs to another member. The
-                // primary's VIP is never declined, since no other member can serve it.
+                // serve it. It does so by pretending that the VIP belongs to another member. An
+                // unhealthy primary also removes its VIP, but does not pretend that, since no other
+                // member can serve that VIP.
                 let declines = source.settings().is_for_replicas && !self.reporter.is_fit();
                 async move {
                     let read = match declines {

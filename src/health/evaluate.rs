@@ -96,11 +96,12 @@ impl Shown {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Warning {
     pub(crate) what: Explanation,
-    /// Whether this warning counts as a failed health check under `health-mode: prefer`.
+    /// Whether this warning counts as a failed health check. Whatever `health-mode` is set to, it
+    /// then has the same effect as a failure under `health-mode: prefer`.
     ///
-    /// That is so only for script checks. Consul reports `warning` for a script that exits with 1,
-    /// which is how most programs fail. Other checks use `warning` for overload, such as HTTP 429,
-    /// and moving the VIP would only move the load.
+    /// This is true only for script checks. Consul reports `warning` for a script that exits with
+    /// 1, which is how most programs fail. Other checks use `warning` for overload, such as HTTP
+    /// 429, and moving the VIP would only move the load.
     pub(crate) is_failure: bool,
     /// The time between two runs of a script, if the agent reports it.
     pub(crate) interval: Option<Duration>,

@@ -21,7 +21,8 @@ pub(super) struct PolledCheck {
     /// The check's warning in the last accepted response from the agent, if any.
     warning: Option<Warning>,
     /// Whether this check is bound to the session, but listed by neither the Consul agent nor the
-    /// catalog. Its `warning` state then goes unnoticed.
+    /// catalog. Its `warning` state then goes unnoticed. Never true for `serfHealth`, which no
+    /// agent lists because it exists only in the catalog.
     pub(super) is_hidden: bool,
 }
 

@@ -108,8 +108,10 @@ type Location = (&'static str, u32);
 #[derive(Debug, Default)]
 struct Account(BTreeMap<(Location, String), Kind>);
 
-/// The rate-limiting state of one kind of warning: how many were written and how many suppressed
-/// since the current one-minute window began.
+/// The rate-limiting state of one kind of warning.
+///
+/// `held` counts the warnings suppressed in the current one-minute window. `written` carries over
+/// to the next window if any were suppressed, so a warning that keeps repeating stays suppressed.
 #[derive(Debug)]
 struct Kind {
     level: Level,

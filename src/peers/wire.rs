@@ -65,8 +65,9 @@ pub fn group_id(trigger_key: &str) -> GroupId {
     GroupId(u64::from_be_bytes(id))
 }
 
-/// An HMAC key for signing and verifying datagrams. Each host publishes a secret in the store, and
-/// datagrams sent to that host are signed with a key made from its secret.
+/// An HMAC key for signing and verifying datagrams, made from one host's secret. A datagram is
+/// signed with its receiver's key. The exception is a heartbeat reply, which is signed with its
+/// sender's key.
 #[derive(Clone)]
 pub struct Key {
     id: SecretId,

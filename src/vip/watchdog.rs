@@ -81,8 +81,8 @@ impl Watched {
     /// Tells nftables to start dropping the packets of all the group's VIPs at the time `end`.
     ///
     /// Returns true if nothing else needs to be done. Returns false if the task that manages the
-    /// VIPs must be woken, because setting the deadline failed or a VIP's `valid_lft` needs a
-    /// refresh.
+    /// VIPs must be woken: this group does not use the fence, setting the deadline failed, or a
+    /// VIP's `valid_lft` needs a refresh.
     fn mute_at(&self, end: Timestamp) -> bool {
         let Some(fence) = &self.fence else {
             return false;

@@ -21,8 +21,8 @@ pub(crate) const LENGTH: usize = 22;
 const REQUEST: u8 = 9;
 const RESPONSE: u8 = 10;
 
-/// A request that asks a daemon whether it has ever led a given group. The daemon replies if so,
-/// and stays silent otherwise.
+/// A request that asks a daemon whether it has led a given group since its process started. The
+/// daemon replies if so, and stays silent otherwise.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Inquiry {
     /// The group that the request is about.

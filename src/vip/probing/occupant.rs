@@ -34,8 +34,8 @@ pub(crate) enum ProbeMode {
     ///
     /// It has a different rate limit than `Routine`, so it does not queue behind repeated checks.
     Urgent,
-    /// A repeated check that a VIP is unused, while this host waits to lead a group that has never
-    /// had a leader.
+    /// A check by the daemon that a VIP is unused, which is not urgent and may repeat for days. It
+    /// is used while a group waits for its first leader, and for a VIP that is new to its group.
     Routine,
     /// A probe by a CLI command that only reports whether the VIP is in use.
     Report,

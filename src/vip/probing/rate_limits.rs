@@ -29,10 +29,11 @@ pub(super) struct ProbeRateLimits {
     /// leader no longer has the VIP. The first 100 pings go out at once, since at most that many
     /// groups can be configured for a fast failover. Further pings follow at one per millisecond.
     pub(super) takeover: ProbeRateLimit,
-    /// The rate limit for probes that check whether another machine has given up a VIP yet. They
-    /// may repeat for days, in two situations:
+    /// The rate limit for probes that check whether another machine has a VIP, and may repeat for
+    /// days. They are sent in these situations:
     ///
     /// - A new group cannot elect its first leader, because its VIP is in use.
+    /// - A VIP is new to its group, and is not yet known to be free.
     /// - A leader has not added one of its VIPs, because that VIP is in use.
     pub(super) routine: ProbeRateLimit,
     /// The rate limit for rechecking a VIP's previous holder, which may also repeat for days.
