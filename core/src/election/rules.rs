@@ -178,9 +178,9 @@ pub enum Rule {
     /// Only a host named in a switchover may do the wait for a new trigger key in advance, while
     /// another program still holds the VIP on that host. Without this rule, every host may.
     OnlyNamedHostPrepares,
-    /// A new group's first leader normally probes the VIP for a while, to be sure that it is
-    /// unused. If an operator has let it skip those probes, it steps down when another machine
-    /// claims the VIP. Without this rule, it would keep leading.
+    /// A new group's first leader normally waits until probes show that the VIP is unused. If an
+    /// operator has let it skip that wait, it steps down when another machine claims the VIP.
+    /// Without this rule, it would keep leading.
     PreparedLeaderStepsDown,
     /// If the first leader of a new trigger key steps down because another machine has the VIP, it
     /// marks the lock as vacant, so that the next host must wait and probe too. Without this rule,

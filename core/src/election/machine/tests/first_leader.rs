@@ -251,7 +251,7 @@ fn rejoin(bench: &mut Bench, lock: LockRead) {
 }
 
 #[test]
-fn leader_that_skipped_probing_for_vip_steps_down_if_a_conflict_appears_soon_after() {
+fn first_leader_that_took_vip_without_waiting_steps_down_on_early_address_conflict() {
     for is_claim in [true, false] {
         for (mut bench, millis, stays) in [
             (leading_within(prepared(), 10), 0, false),
