@@ -284,7 +284,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn core_messages_name_etcd_when_store_is_etcd() {
+    fn messages_say_etcd_instead_of_consul_when_store_is_etcd() {
         for reason in [
             StepDownReason::LeaseExpired,
             StepDownReason::KeyDeleted,
@@ -315,7 +315,7 @@ mod tests {
     }
 
     #[test]
-    fn host_named_consul_is_not_renamed_in_etcd_messages() {
+    fn replacing_consul_with_etcd_in_messages_leaves_host_names_unchanged() {
         let named = StepDownReason::Preempted("Consul".to_owned());
         assert_eq!(ETCD.render(&named), named.to_string());
     }

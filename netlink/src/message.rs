@@ -363,7 +363,7 @@ mod tests {
     }
 
     #[test]
-    fn ipv6_options_enable_dad_and_preferred_lifetime() {
+    fn ipv6_address_message_sets_nodad_flag_and_preferred_lifetime_as_configured() {
         let nodad = AddressAttribute::Flags(AddressFlags::Nodad);
         let vip = Vip::host("2001:db8::9".parse().unwrap());
         for (detects, is_source, expected) in [
@@ -411,7 +411,7 @@ mod tests {
     }
 
     #[test]
-    fn point_to_point_address_uses_local_end() {
+    fn parsing_point_to_point_address_returns_local_ip_instead_of_peer_ip() {
         let mut message = exact(3, Vip::host("192.0.2.9".parse().unwrap()));
         message.attributes[1] = AddressAttribute::Address("198.51.100.1".parse().unwrap());
         let read = address(&message).unwrap();

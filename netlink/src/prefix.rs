@@ -56,7 +56,7 @@ mod tests {
     }
 
     #[test]
-    fn address_is_on_link_only_if_subnet_of_another_address_on_the_interface_contains_it() {
+    fn address_is_on_link_only_within_one_of_the_interfaces_subnets() {
         // Each case has an address, the interface's addresses, and whether their subnets cover it.
         let cases: &[(&str, &[&str], bool)] = &[
             ("192.0.2.9", &[], false),

@@ -237,7 +237,7 @@ mod tests {
     }
 
     #[test]
-    fn lines_of_help_become_sentences() {
+    fn help_text_is_converted_to_escaped_man_page_sentences() {
         for (help, expected) in [
             ("Print help", "Print help.\n"),
             ("A try [default: 1s]", "A try. Default: 1s.\n"),

@@ -277,7 +277,7 @@ mod tests {
     }
 
     #[test]
-    fn static_route_is_attached_to_vip_chosen_by_its_source_address_gateway_or_interface() {
+    fn static_route_is_assigned_to_the_vip_on_the_matching_network() {
         for (text, expected) in [
             (
                 "default via 192.0.2.1",

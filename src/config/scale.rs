@@ -144,7 +144,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lease_and_peer_settings_change_above_100_256_and_2000_groups() {
+    fn costly_features_are_scaled_back_as_the_number_of_groups_grows() {
         let first = |applies: fn(Pacing) -> bool| {
             (0..=MAX_GROUPS).find(|groups| applies(pacing(*groups, true)))
         };

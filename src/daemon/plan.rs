@@ -344,7 +344,7 @@ mod tests {
     }
 
     #[test]
-    fn normal_takeover_waits_three_seconds_if_short_lock_delay_is_reserved_for_fast_takeover() {
+    fn short_configured_lock_delay_is_published_as_three_seconds() {
         for (options, has_fence, expected) in [
             ("lock-delay: 2s", true, (3000, 2000)),
             ("lock-delay: 1s", true, (3000, 1000)),
@@ -412,7 +412,7 @@ mod tests {
     }
 
     #[test]
-    fn vip_list_hash_matches_version_0_8() {
+    fn hash_of_configured_vips_is_unchanged_since_version_0_8() {
         let id = |settings| addresses_id(&config_with(settings).groups[0]).unwrap().0;
         assert_eq!(id("ip: 10.77.0.100, netmask: 24"), 0xa3d9_6a84_8dde_c8dd);
         assert_eq!(

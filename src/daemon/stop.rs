@@ -145,7 +145,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn shutdown_progress_extends_own_and_systemd_timeouts() {
+    async fn shutdown_timeout_is_extended_as_long_as_shutdown_makes_progress() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("notify");
         let manager = UnixDatagram::bind(&path).unwrap();

@@ -281,7 +281,7 @@ mod tests {
     }
 
     #[test]
-    fn old_etcd_version_is_accepted_if_peers_extend_leaders_lease() {
+    fn doctor_does_not_warn_about_etcd_bug_that_leader_can_survive() {
         let facts = EtcdFacts {
             endpoints: vec![member("3.4.23")],
             ..EtcdFacts::default()

@@ -67,7 +67,7 @@ mod tests {
     }
 
     #[test]
-    fn leftover_nftables_entry_is_a_problem_while_vip_is_on_the_interface() {
+    fn doctor_reports_error_if_stale_nftables_entry_blocks_an_address_in_use() {
         assert_eq!(
             levels(&[false, true], false, None),
             [Level::Warning, Level::Problem]
@@ -75,7 +75,7 @@ mod tests {
     }
 
     #[test]
-    fn longer_vip_lifetime_is_advised_if_ntpd_runs() {
+    fn doctor_warns_that_frequent_vip_refreshes_can_disturb_ntpd() {
         let advice = [None, Some(4), Some(10)].map(|seconds| levels(&[], true, seconds).len());
         assert_eq!(advice, [1, 1, 0]);
     }

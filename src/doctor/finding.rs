@@ -190,7 +190,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn is_ready_flag_is_set_by_findings_ready_but_not_by_findings_ok() {
+    fn ordinary_passed_check_is_not_marked_as_ready_for_failover() {
         let mut findings = Findings::default();
         findings.ready("web2 takes over");
         findings.ok(Subject::Verdict, "none yet");

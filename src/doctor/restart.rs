@@ -56,7 +56,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_store_access_problems_block_restart() {
+    fn daemon_restart_is_refused_only_for_problems_with_store_access() {
         let unfit = &[
             Cause::Tls {
                 remedy: String::new(),

@@ -224,7 +224,7 @@ mod tests {
     }
 
     #[test]
-    fn heartbeat_round_trips_and_is_not_parsed_as_other_kind() {
+    fn heartbeat_round_trips_and_is_not_mistaken_for_another_message_type() {
         let codec = codec(&["192.0.2.1"], "s");
         for claim in [
             Claim::Idle(Duration::from_millis(7)),

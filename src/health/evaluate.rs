@@ -429,7 +429,7 @@ mod tests {
     }
 
     #[test]
-    fn unreadable_consul_check_makes_host_unhealthy_in_watch_mode_but_not_session_mode() {
+    fn unreadable_consul_check_counts_as_failed_only_if_daemon_must_monitor_it() {
         let session = hidden(&wanted(CheckMode::Session, "web"));
         assert_eq!(session, Health::Good);
         let watch = hidden(&wanted(CheckMode::Watch, "web"));

@@ -206,13 +206,13 @@ mod tests {
     }
 
     #[test]
-    fn check_briefly_missing_from_agent_is_tolerated_until_catalog_also_lacks_it() {
+    fn briefly_reregistering_a_consul_check_does_not_make_host_unhealthy() {
         assert_eq!(healths(CheckMode::Session, None, "pmspsssp"), "++++++-+");
         assert_eq!(healths(CheckMode::Watch, Some(Seen::Missing), "pm"), "+-");
     }
 
     #[test]
-    fn catalog_is_used_until_agent_lists_watched_check() {
+    fn health_check_status_from_consul_agent_overrides_stale_catalog() {
         assert_eq!(
             healths(CheckMode::Watch, Some(Seen::Missing), "mprsp"),
             "-+??+"
@@ -229,7 +229,7 @@ mod tests {
     }
 
     #[test]
-    fn check_missing_from_agent_makes_host_unhealthy_only_in_watch_mode() {
+    fn missing_consul_check_counts_as_failed_only_if_daemon_must_monitor_it() {
         for unlisted in ["m", "d"] {
             let answers = format!("mp{}", unlisted.repeat(40));
             assert_eq!(healths(CheckMode::Session, None, &answers), "+".repeat(42));

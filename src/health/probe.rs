@@ -207,7 +207,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn probe_interval_runs_start_to_start_and_slow_run_delays_next() {
+    async fn health_checks_start_at_fixed_intervals_unless_one_runs_too_long() {
         let (probed_at, _) = play([(0, good()), (99, good()), (250, good()), (0, good())]).await;
         assert_eq!(probed_at, [0, 100, 200, 450, 550]);
     }

@@ -113,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn one_check_result_is_not_enough_to_flip_the_initial_health_state() {
+    fn health_changes_only_after_several_consecutive_results_even_at_startup() {
         assert_eq!(believed_after(Health::Good, 3, 2, "---"), "++-");
         let bad = Health::Bad("x".into());
         assert_eq!(believed_after(bad, 3, 2, "++"), "-+");

@@ -237,7 +237,7 @@ mod tests {
     }
 
     #[test]
-    fn script_is_not_flagged_for_stopping_keepalived_if_it_exits_nonzero_or_only_mentions_it() {
+    fn harmless_scripts_do_not_trigger_the_warning_about_stopping_keepalived() {
         for text in [
             "systemctl stop keepalived\n\necho stopped\nexit 1",
             "pidof nginx || { pkill keepalived; exit 2; }",

@@ -75,7 +75,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn change_time_of_hook_program_is_read_only_for_absolute_path() {
+    fn hook_file_timestamp_is_available_only_for_absolute_paths() {
         let script = tempfile::NamedTempFile::new().unwrap();
         let program = inspect(format!("{} start", script.path().display()));
         let age = program.changed_at.unwrap().elapsed().unwrap_or_default();

@@ -135,7 +135,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn http_parser_returns_body_only_for_status_200_with_content_length_bytes_present() {
+    fn http_parser_returns_body_only_for_a_complete_200_response() {
         for (response, expected) in [
             ("HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\n{}", Some("{}")),
             (

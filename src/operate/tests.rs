@@ -319,7 +319,7 @@ fn status_shows_local_daemon_report_if_store_is_unreachable() {
 }
 
 #[test]
-fn leader_is_shown_during_store_outage_only_if_it_reports_so_itself() {
+fn during_store_outage_status_trusts_only_the_leaders_own_daemon() {
     let silent = "no answer from http://127.0.0.1:8500 within 5000 ms";
     let alone = |daemon| local_only::view(KEY, silent, daemon);
     let leading = alone(Some(daemon("web1", Own::Leader, None)));
@@ -473,7 +473,7 @@ fn unreachable_vip_is_reported_on_leader_and_standby() {
 }
 
 #[test]
-fn status_suggests_forced_failover_while_standby_waits_out_a_dead_leader() {
+fn status_suggests_forced_failover_while_takeover_from_dead_leader_is_delayed() {
     let mut group = usual();
     edit(&mut group.services)[0].alive = false;
     group.lock = LockState::Abandoned {
@@ -593,7 +593,7 @@ fn reason_for_not_leading_is_shown_with_its_time() {
 /// The time must come from the voter list, because the Consul service only records when the process
 /// first led any of its groups.
 #[test]
-fn status_shows_leader_since_time_from_voter_list_only_if_lock_refers_to_that_list() {
+fn status_reads_leadership_start_time_from_the_current_leaders_record() {
     let mut group = usual();
     let number = ListNumber(NonZero::<u32>::MIN);
     let hosts = Vec::new();
@@ -688,7 +688,7 @@ fn status_json_matches_snapshot() {
 }
 
 #[test]
-fn newest_service_registration_of_host_takes_precedence() {
+fn status_ignores_the_older_of_two_consul_registrations_for_a_host() {
     let mut again = usual();
     let services = edit(&mut again.services);
     for service in services.iter_mut() {
@@ -716,7 +716,7 @@ fn remedy_at_end_of_long_message_is_not_truncated() {
 }
 
 #[test]
-fn status_finds_consul_node_of_host_whose_session_is_shared_with_another_group() {
+fn status_finds_hosts_consul_node_even_if_groups_share_a_session() {
     let mut seen = usual();
     for session in edit(&mut seen.sessions) {
         session.name = session.name.replace(KEY, "another/key");

@@ -233,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn contact_address_without_interface_uses_route_source() {
+    fn advertised_address_falls_back_to_source_ip_from_routing_table() {
         for (listen, sources, expected) in [
             ("198.51.100.7:99", &[][..], Some("198.51.100.7:99")),
             (

@@ -76,7 +76,7 @@ fn certificate_dates_are_checked_on_host_without_etcd_member() {
 }
 
 #[test]
-fn unexpected_outgoing_ip_address_is_reported_only_on_hosts_that_run_etcd() {
+fn source_ip_not_matching_certificate_is_reported_only_on_etcd_hosts() {
     let [own, to, used] = [11, 12, 99].map(|last| [192, 0, 2, last].into());
     let mut facts = machine(15, |_| ());
     facts.wrong_source = Some(WrongSource { own, to, used });
@@ -149,7 +149,7 @@ fn corruption_is_diagnosed_only_if_crashing_goroutine_is_in_bbolt() {
 }
 
 #[test]
-fn local_etcd_failure_does_not_change_a_group_status_of_down_or_unknown() {
+fn stopped_local_etcd_does_not_change_an_already_bad_overall_status() {
     let stopped = problems(&machine(15, |member| {
         member.unit = unit("ActiveState=inactive", 1)
     }));

@@ -90,7 +90,7 @@ mod tests {
     use crate::runtime::{boot_id, network};
 
     #[test]
-    fn patroni_cluster_record_written_by_earlier_release_round_trips() {
+    fn patroni_state_file_from_an_earlier_release_round_trips() {
         let sample = include_str!("../../tests/released/d600da71/service_2fpg_2fleader.cluster");
         // Patch the sample so that it appears to have been written on this machine during the
         // current boot.

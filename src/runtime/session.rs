@@ -224,7 +224,7 @@ mod tests {
     }
 
     #[test]
-    fn session_record_determines_whether_next_process_adopts_or_cleans_up() {
+    fn saved_state_tells_restarted_daemon_whether_to_reuse_its_old_session() {
         let directory = tempfile::tempdir().unwrap();
         let file = file(directory.path(), "web1", SETTINGS);
         assert_eq!(file.before(), PreviousSession::Nothing);

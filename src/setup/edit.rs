@@ -175,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn replace_skips_ip_inside_names_and_trigger_key() {
+    fn replacing_an_ip_address_leaves_names_that_contain_it_unchanged() {
         let text = "trigger-key: vip/10.0.0.1\nETCD_NAME=10.0.0.1\non-leader: /opt/up_10.0.0.1 lb-10.0.0.1";
         assert_eq!(replace(text, "10.0.0.1", "10.0.0.2"), text);
     }

@@ -169,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn new_etcd_cluster_is_bootstrapped_only_when_no_existing_cluster_is_possible() {
+    fn new_etcd_cluster_is_created_only_after_ruling_out_an_existing_one() {
         let (waiting, off) = (
             || Members(vec![member(2, "m2", false)]),
             || Unknown("m3".to_owned()),
@@ -191,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn member_with_lost_data_or_changed_ip_is_removed_first() {
+    fn stale_etcd_member_is_removed_before_its_machine_rejoins() {
         for old in [
             member(1, "m1", true),
             member(9, "m1", true),

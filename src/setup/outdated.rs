@@ -193,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn group_with_manually_changed_vip_needs_editing_after_join_if_config_is_not_shared() {
+    fn join_asks_operator_to_fix_per_host_config_with_outdated_vip() {
         for other_file in [None, Some(PER_MACHINE)] {
             let edited = found(&older_site(), other_file, EDITED);
             assert!(matches!(edited, Some(Outdated::NeedsEdits(_))));
@@ -202,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn join_skips_group_with_locally_edited_vip_when_config_files_are_shared() {
+    fn join_does_not_install_shared_config_with_outdated_vip() {
         let (converted, mut newer) = (older_site(), older_site());
         newer.site.shares_files = true;
         for (join, other_file) in [(&newer, None), (&converted, Some(SHARED))] {

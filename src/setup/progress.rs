@@ -259,13 +259,13 @@ mod tests {
     }
 
     #[test]
-    fn removed_vip_cannot_be_reused_while_a_removed_host_is_still_registered_in_the_store() {
+    fn removed_vip_cannot_be_reused_while_a_former_host_might_still_use_it() {
         assert!(waits_for_lb3(&["api", "vip"], &json!([])));
         assert!(!waits_for_lb3(&["api"], &json!([])));
     }
 
     #[test]
-    fn removed_vip_cannot_be_reused_if_a_host_has_applied_only_the_removal_of_another_vip() {
+    fn removed_vip_cannot_be_reused_until_hosts_apply_that_specific_removal() {
         assert!(waits_for_lb3(&["api", "vip"], &removal("10.0.0.2")));
         assert!(!waits_for_lb3(&["api", "vip"], &removal("10.0.0.1")));
     }

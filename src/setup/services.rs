@@ -250,7 +250,7 @@ async fn is_first_set_up(join: &JoinFile, etcd: &Etcd<'_>) -> bool {
 #[cfg(test)]
 mod tests {
     #[test]
-    fn started_groups_file_from_0_6_is_readable() {
+    fn list_of_started_groups_saved_by_older_release_is_readable() {
         let root = env!("CARGO_MANIFEST_DIR");
         let started = super::read_started(&format!("{root}/tests/released/d5fe8649/started"));
         assert_eq!(started, Some(["vip".to_owned()].into()));

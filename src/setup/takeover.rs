@@ -151,7 +151,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn migration_switches_over_to_keepalived_master_only_after_backups_stop_keepalived() {
+    fn migration_from_keepalived_waits_until_only_the_master_still_runs_it() {
         let statement = |codes: &[&str]| {
             statement_in(&serde_json::json!({ "not_leading": "", "not_leading_codes": codes }))
                 .unwrap()

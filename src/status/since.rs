@@ -55,7 +55,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn timestamp_phrasing_round_trips_through_parser() {
+    fn since_suffix_of_status_message_can_be_formatted_and_parsed_back() {
         for (since, what) in [
             (Since::State, "web1 leads"),
             (Since::Parenthetical, "it fails"),

@@ -86,7 +86,7 @@ mod tests {
     }
 
     #[test]
-    fn enabled_vip_manager_is_reported_as_stopped_when_no_instance_is_running() {
+    fn vip_manager_counts_as_stopped_if_no_systemd_instance_is_running() {
         let mut host = Host::new();
         symlink("unit", host.path(ENABLED_UNIT)).unwrap();
         assert!(!host.is_stopped(), "systemd's links are not visible");
@@ -99,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn vip_manager_is_reported_as_stopped_after_its_process_freezes_or_exits() {
+    fn suspended_or_zombie_vip_manager_process_counts_as_stopped() {
         let mut host = Host::new();
         fs::write(host.path("proc/self/net/dev"), "").unwrap();
         fs::write(host.path("proc/6/net/dev"), "").unwrap();

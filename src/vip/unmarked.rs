@@ -231,7 +231,7 @@ mod tests {
     }
 
     #[test]
-    fn write_still_queued_after_drop_does_not_overwrite_newer_vip_ownership_file() {
+    fn pending_write_from_dropped_writer_does_not_overwrite_newer_file() {
         let directory = tempfile::tempdir().unwrap();
         let (address, vip, record) = absent(&directory);
         let file = address.file.clone();

@@ -146,7 +146,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_in_patroni_mode_client_follows_when_most_endpoints_move_to_another_cluster() {
+    fn client_switches_to_cluster_of_most_endpoints_only_in_patroni_mode() {
         for follows in [false, true] {
             let clusters = Clusters::new((0..3).map(|number: u8| number.to_string()));
             if follows {
@@ -163,7 +163,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn unresponsive_endpoint_delays_startup_only_without_majority() {
+    async fn startup_skips_unresponsive_endpoint_once_most_endpoints_have_answered() {
         for (endpoints, wait) in [(3, Duration::ZERO), (2, FIRST_WAIT)] {
             let clusters = Clusters::new((0..endpoints).map(|number: u8| number.to_string()));
             let start = Instant::now();

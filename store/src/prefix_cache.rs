@@ -476,7 +476,7 @@ mod tests {
     }
 
     #[test]
-    fn lookup_of_deleted_key_returns_no_value_and_the_index_of_the_latest_prefix_read() {
+    fn deleted_key_is_returned_as_absent_with_up_to_date_index() {
         let mut tree = tree();
         take(&mut tree, 5, &[("vip/a", 5)], Source::Leader);
         assert_eq!(tree.key("vip/b").1, None);

@@ -254,7 +254,7 @@ fn page_escapes_html_in_host_and_group_names() {
 }
 
 #[test]
-fn group_among_thousand_is_found_by_keyboard() {
+fn user_can_search_a_thousand_groups_and_open_one_by_keyboard() {
     let daemon = Daemon::start(many());
     let mut browser = Browser::start();
     browser.open(&daemon.page(), "document.querySelector('#rows tr')");

@@ -356,7 +356,7 @@ fn network_probes_and_system_queries_stay_in_designated_modules() {
 }
 
 #[test]
-fn vip_and_driver_modules_do_not_import_verdict() {
+fn vip_and_election_code_do_not_depend_on_status_evaluation() {
     for (path, text) in sources("src/vip src/driver.rs src/driver") {
         assert!(!text.contains("status::verdict"), "{}", path.display());
     }
@@ -365,7 +365,7 @@ fn vip_and_driver_modules_do_not_import_verdict() {
 /// The verdict code must not read the process-wide Consul or etcd wording, because its unit tests
 /// could not control that global.
 #[test]
-fn status_evaluation_code_does_not_use_the_global_setting_for_store_terminology() {
+fn status_evaluation_does_not_read_store_name_from_global_state() {
     for (path, text) in sources("src/status/verdict.rs src/status/verdict src/status/checks.rs") {
         let named = BTreeSet::from_iter(named_after(&text.replace("crate::", ""), "wording::"));
         let allowed: &[_] = match path.ends_with("verdict/facts.rs") {
@@ -399,7 +399,7 @@ fn reads_remedy(code: &str) -> bool {
 /// Other code rewrites and extends remedy texts, so matching on them would make the result depend
 /// on the order of calls.
 #[test]
-fn product_code_never_matches_on_remedy_text() {
+fn production_code_never_branches_on_the_wording_of_advice_messages() {
     for code in [
         "a.remedy != B",
         "a == b.remedy",

@@ -131,7 +131,7 @@ fn every_non_default_suite_runs_in_exactly_one_ci_job() {
 /// Unit tests in a non-default package would never run: the CI gate runs plain `cargo test`, and
 /// the other jobs run only integration suites.
 #[test]
-fn non_default_packages_contain_no_unit_tests() {
+fn packages_skipped_by_plain_cargo_test_contain_no_unit_tests() {
     let Metadata {
         packages,
         workspace_default_members: taken,
@@ -154,7 +154,7 @@ fn non_default_packages_contain_no_unit_tests() {
 }
 
 #[test]
-fn every_section_heading_in_ci_gate_file_is_an_existing_test_suite() {
+fn ci_test_list_refers_only_to_existing_test_suites() {
     let suites = suites();
     let sources = suites.iter().map(|suite| source(suite).with_extension(""));
     let mut headings = BTreeSet::from_iter(sources.map(|source| format!("[{}]", source.display())));

@@ -57,7 +57,7 @@ fn help_lists_every_command() {
 }
 
 #[test]
-fn help_options_explains_every_flag_of_daemon() {
+fn help_page_for_options_describes_every_daemon_flag() {
     let help = help_for(&["help", "options"]);
     for flag in daemon_flags() {
         let long = flag.get_long().unwrap();
@@ -383,7 +383,7 @@ fn init_rejects_repeated_health_flag_and_daemon_flags() {
 }
 
 #[test]
-fn config_flag_is_an_alias_for_vip_manager_config_except_in_patroni_mode() {
+fn config_flag_names_a_vip_manager_file_except_in_patroni_mode() {
     for (arguments, of_elector) in [
         (&["--config=a.yml", "--config", "b.yml"][..], 2),
         (&["status", "--config=a.yml"], 1),

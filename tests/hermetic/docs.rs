@@ -287,7 +287,7 @@ fn units_in_commands(text: &str) -> Vec<String> {
 }
 
 #[test]
-fn systemctl_commands_in_docs_use_the_right_systemd_unit_for_their_context() {
+fn systemctl_commands_in_docs_name_the_correct_units() {
     let others = [
         "docs/monitoring",
         "packaging/vip-elector.8",

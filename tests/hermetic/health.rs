@@ -381,7 +381,7 @@ async fn last_health_state_is_kept_during_consul_outage() {
 }
 
 #[tokio::test]
-async fn denied_consul_check_read_makes_host_unhealthy_in_watch_mode() {
+async fn host_is_unhealthy_if_consul_denies_access_to_a_monitored_check() {
     let lines = Lines::default();
     let capturing = capture(&lines);
     let consul = Server::consul();
@@ -421,7 +421,7 @@ async fn health_task_ends_when_receiver_is_dropped() {
 }
 
 #[tokio::test]
-async fn replaced_health_check_starts_from_current_health_state() {
+async fn changing_the_health_check_does_not_reset_current_health_state() {
     let (consul, web) = (Server::consul(), Server::of_one_page());
     let mut host = Host::start(Some(url(&web)), None, &consul);
     host.is_good().await;

@@ -185,7 +185,7 @@ async fn hooks_run_sequentially_and_intermediate_states_are_coalesced() {
 }
 
 #[tokio::test]
-async fn standby_hook_runs_before_fault_hook_on_leader() {
+async fn failing_leader_runs_standby_hook_first_and_then_fault_hook() {
     let group = Group::start(WRITE, GENEROUS);
     group.stands(HookKind::Leader, 1);
     group.shows("told", "leader 1\n").await;
@@ -316,7 +316,7 @@ async fn hook_command_is_not_visible_in_shell_command_line() {
 }
 
 #[tokio::test]
-async fn standby_hook_runs_again_after_period_without_role() {
+async fn standby_hook_runs_again_after_role_was_temporarily_unknown() {
     let group = Group::start(WRITE, GENEROUS);
     group.stands(HookKind::Leader, 1);
     group.shows("told", "leader 1\n").await;

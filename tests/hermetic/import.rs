@@ -284,7 +284,7 @@ fn includes_are_read_in_order_relative_to_including_file() {
 }
 
 #[test]
-fn malformed_or_unbounded_keepalived_config_is_rejected() {
+fn malformed_oversized_or_recursive_keepalived_config_is_rejected() {
     for (file, why) in [
         ("", "no `vrrp_instance`"),
         ("vrrp_instance a {\n", "k:1: this `{` is never closed"),
@@ -322,7 +322,7 @@ fn malformed_or_unbounded_keepalived_config_is_rejected() {
 }
 
 #[test]
-fn behaviour_changes_are_listed_first_with_documented_tags() {
+fn keepalived_import_output_starts_with_a_list_of_behaviour_changes() {
     let weighted = instance("track_interface { eth9 weight 2 }\nadvert_int 1");
     let mut tags = Vec::new();
     for file in [PAIR, &weighted] {
@@ -383,7 +383,7 @@ fn init_evaluates_keepalived_config_separately_for_each_host() {
 }
 
 #[test]
-fn init_and_join_omit_keepalived_import_notes_that_do_not_affect_behaviour() {
+fn setup_from_keepalived_config_prints_only_the_important_differences() {
     let directory = directory_with(instance(
         "advert_int 1\ntrack_file { f }\ntrack_interface { eth9 }\nnotify_master /bin/true",
     ));

@@ -14,7 +14,7 @@ fn checked_by(script: &str) -> String {
 }
 
 #[test]
-fn import_rejects_weighted_check_combined_with_another_check() {
+fn keepalived_import_rejects_multiple_track_scripts_if_one_has_a_weight() {
     let scripts = "vrrp_script s { script /bin/true }\nvrrp_script t { script /bin/false }\n";
     let sync = |lines| format!("vrrp_sync_group g {{\ngroup {{ a }}\n{lines}\n}}");
     for (tracked, more, is_refused) in [
@@ -157,7 +157,7 @@ fn imported_track_process_passes_only_while_process_runs() {
 }
 
 #[test]
-fn import_warns_if_hook_kills_keepalived_or_pgrep_check_would_match_vip_elector_itself() {
+fn import_warns_about_pkill_and_pgrep_commands_that_would_break_after_migration() {
     let other = "\nvrrp_instance b {\nvirtual_ipaddress { 192.0.2.9 dev lo }\nnotify_fault \"pkill keepalived\"\n}";
     let file = checked_by("pgrep -f nginx").replace("instance a", "instance VI_nginx") + other;
     has(

@@ -208,7 +208,7 @@ fn groups_keep_their_ports_across_updates() {
 
 /// Also pins format 1 of the `.join` file, which later versions must be able to read.
 #[test]
-fn join_installs_config_from_format_1_file() {
+fn join_command_installs_config_from_version_1_of_the_join_file_format() {
     let directory = tempfile::tempdir().unwrap();
     run(
         directory.path(),
@@ -277,7 +277,7 @@ fn update_converts_site_from_format_1_to_format_3() {
 }
 
 #[test]
-fn new_site_gets_2s_lock_delay_and_update_preserves_timings() {
+fn init_command_defaults_to_2s_lock_delay_and_later_updates_keep_existing_timings() {
     let patient = json!([
         ["lock-delay", "2s"],
         ["peer-interval", "150ms"],

@@ -157,7 +157,7 @@ fn unless_last_flag_refuses_to_drain_the_last_host() {
 }
 
 #[test]
-fn unless_last_flag_refuses_drain_if_remaining_host_is_failing() {
+fn guarded_drain_is_refused_if_the_only_other_host_is_unhealthy() {
     for groups in [&["vip/a"][..], &["vip/a", "vip/b"]] {
         let config_dir = config_dir(groups.iter().copied());
         let pair = |content: Content, name: &&str| content.group(name, &["web1", "failing"]);
@@ -175,7 +175,7 @@ fn unless_last_flag_refuses_drain_if_remaining_host_is_failing() {
 }
 
 #[test]
-fn unless_last_flag_refuses_drain_that_endangers_quorum() {
+fn guarded_drain_is_refused_if_consul_would_lose_its_quorum() {
     for groups in [&["vip/a"][..], &["vip/a", "vip/b"]] {
         // The hosts have the names of Consul's three servers.
         let add = |content: Content, name: &&str| content.group(name, &["s1", "s2", "s3"]);
@@ -191,7 +191,7 @@ fn unless_last_flag_refuses_drain_that_endangers_quorum() {
 }
 
 #[test]
-fn unless_last_flag_does_not_count_drained_leader_as_remaining_host() {
+fn guarded_drain_is_refused_if_all_other_hosts_are_already_drained() {
     let groups = ["vip/a", "vip/b"];
     let consul = Consul::with(led(&groups).drained("web1").drained("web3"));
     let (_, text) = code_and_output(&consul.run(

@@ -242,7 +242,7 @@ async fn bind_error_names_address_in_use() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn socket_of_single_group_is_not_polled_while_idle() {
+async fn idle_udp_socket_causes_no_wakeups_in_daemon_with_one_group() {
     let host = Host::new().await;
     let (mut delivering, mut polls) = (Box::pin(host.post.clone().deliver()), 0);
     let counted = std::future::poll_fn(|context| {

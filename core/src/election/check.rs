@@ -180,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn health_check_result_is_trusted_at_once_unless_consul_agent_may_have_restarted() {
+    fn health_check_changes_normally_take_effect_without_a_grace_period() {
         assert_eq!(verdicts("pcpspmp"), "PCPCPDP");
         assert_eq!(verdicts("p..s"), "PPPC");
         assert_eq!(verdicts("pips"), "PPPC");

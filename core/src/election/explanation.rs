@@ -121,7 +121,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn session_error_caused_by_failing_health_check_can_be_shown_without_the_checks_output() {
+    fn redacted_session_error_omits_health_check_output() {
         let refused = Cause::RefusedCheck {
             summary: "check 'db' is critical".into(),
             output: "secret".into(),
@@ -133,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn rewording_an_explanation_also_rewords_its_redacted_version() {
+    fn text_added_to_error_message_also_appears_in_its_redacted_version() {
         let why = Explanation::quoting_output("failed: secret".into(), "failed".into());
         let why = why.map(|why| format!("probe {why}, see \"docs\""));
         assert_eq!(why.text, "probe failed: secret, see \"docs\"");

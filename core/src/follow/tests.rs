@@ -131,7 +131,7 @@ fn new_leader_waits_for_lock_delay_unless_lease_is_handed_over() {
 /// The old holder's lease is known to have lasted only until the confirmation that preceded the
 /// request. A lease that counted from the late reply could outlast a third host's wait.
 #[test]
-fn lease_taken_over_from_old_leader_starts_at_last_store_read_before_asking_for_it() {
+fn late_handover_reply_does_not_lengthen_the_new_leaders_lease() {
     for broken in [None, Some(Rule::HandoverCountsFromEarlierConfirmation)] {
         let mut bench = Bench::new(Source::Key);
         let params = FollowerParams {
@@ -172,7 +172,7 @@ fn delay_before_taking_vip_restarts_when_local_patroni_becomes_reachable_again()
 /// During the gap, another member may have held a VIP for replicas, and Patroni's responses have no
 /// index that would show it.
 #[test]
-fn wait_restarts_after_gap_in_patroni_responses() {
+fn takeover_delay_restarts_after_a_gap_in_patroni_responses() {
     let mut bench = Bench::new(Source::Patroni);
     bench.run(250, Some(OWN), None);
     bench.run(5000, None, None);
@@ -183,7 +183,7 @@ fn wait_restarts_after_gap_in_patroni_responses() {
 }
 
 #[test]
-fn leader_key_suffices_if_patroni_api_is_unreachable() {
+fn host_named_in_leader_key_takes_vip_even_if_patroni_is_unreachable() {
     let mut bench = Bench::new(Source::Key);
     bench.run(4250, Some(OWN), None);
     assert!(bench.holds());
@@ -201,7 +201,7 @@ fn vip_follows_primary_role_while_leader_key_is_missing() {
 }
 
 #[test]
-fn host_with_stopped_patroni_loses_vip_when_leader_key_expires_unless_cluster_is_paused() {
+fn vip_is_dropped_on_leader_key_expiry_unless_patroni_is_paused() {
     for is_paused in [false, true] {
         let mut bench = Bench::holder(Source::Key);
         bench.step(Event::Paused(is_paused));
@@ -213,7 +213,7 @@ fn host_with_stopped_patroni_loses_vip_when_leader_key_expires_unless_cluster_is
 }
 
 #[test]
-fn replaced_leader_hands_its_lease_only_to_the_first_host_that_asks_after_replacement() {
+fn demoted_leader_hands_vip_over_only_to_the_first_requester() {
     let mut bench = Bench::holder(Source::Key);
     bench.step(Event::HandoverRequested(requester(1)));
     bench.run(250, Some(OWN), patroni_answer(200, true));
@@ -226,7 +226,7 @@ fn replaced_leader_hands_its_lease_only_to_the_first_host_that_asks_after_replac
 }
 
 #[test]
-fn lease_is_not_handed_over_while_another_program_has_added_the_vip() {
+fn old_leader_refuses_handover_while_another_program_keeps_the_vip_up() {
     let mut bench = Bench::holder(Source::Key);
     bench.is_bypassed = true;
     bench.run(250, Some(Seen::Other(None)), patroni_answer(503, false));
@@ -264,7 +264,7 @@ fn lease_is_not_resumed_after_another_leader_was_seen() {
 }
 
 #[test]
-fn shutdown_during_patroni_leader_change_waits_to_hand_lease_to_the_new_leader() {
+fn old_leader_delays_shutdown_until_new_leader_requests_the_vip() {
     let mut bench = Bench::holder(Source::Key);
     bench.step(Event::Stop);
     assert_eq!(
@@ -315,7 +315,7 @@ fn http_200_from_paused_patroni_without_leader_key_is_ignored() {
 }
 
 #[test]
-fn hanging_patroni_gets_at_most_two_concurrent_reads() {
+fn at_most_two_requests_are_in_flight_when_patroni_hangs() {
     let mut bench = Bench::new(Source::Patroni);
     for _ in 0..100 {
         bench.now = bench.now + Duration::from_millis(100);

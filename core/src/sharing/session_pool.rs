@@ -409,7 +409,7 @@ mod tests {
     }
 
     #[test]
-    fn lost_session_forces_renewal_of_all_other_sessions() {
+    fn all_sessions_in_pool_are_renewed_early_when_one_is_lost() {
         let (mut pool, sessions) = pool_of(4);
         assert_eq!(requests(&mut pool, &sessions, 0), 4);
         pool.mark_gone(&sessions[0]);

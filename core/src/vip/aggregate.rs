@@ -111,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn group_reports_the_problem_of_its_first_unusable_vip() {
+    fn group_reports_only_the_first_error_when_several_vips_are_unusable() {
         let foreign = VipReport {
             blocker: Some(Blocker::Foreign),
             ..parse_report("1").unwrap()

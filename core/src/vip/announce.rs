@@ -148,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn only_periodic_arp_at_default_interval_may_be_delayed() {
+    fn only_the_once_a_minute_gratuitous_arp_is_sent_with_low_priority() {
         let waits = |address: &str| {
             [1, 30, 60]
                 .map(|pause| is_routine(address.parse().unwrap(), Duration::from_secs(pause)))

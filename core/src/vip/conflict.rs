@@ -164,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn conflict_found_by_probe_is_logged_without_rate_limiting_the_next_vip_announcement() {
+    fn logging_an_address_conflict_does_not_delay_the_next_vip_announcement() {
         let start = Timestamp::from_boot(Duration::from_secs(100));
         let mut guard = AddressDefence::new(start);
         assert_eq!(guard.record_claim(start, true), Verdict::Ignore);
@@ -211,7 +211,7 @@ mod tests {
     }
 
     #[test]
-    fn vip_is_reannounced_after_address_conflict_and_after_other_host_leaves() {
+    fn vip_is_reannounced_during_and_after_an_address_conflict() {
         let after = [500, 510, 520, 530, 540, 550, 560];
         assert_eq!(announced(&[], 500), after);
         assert_eq!(announced(&[5, 7], 500), [&[5, 15][..], &after].concat());

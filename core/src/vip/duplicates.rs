@@ -205,7 +205,7 @@ mod tests {
     }
 
     #[test]
-    fn takeover_is_delayed_if_old_leader_may_be_the_machine_answering_vip_probes() {
+    fn takeover_is_delayed_while_old_leader_may_still_have_the_vip() {
         for (probe, of_old_and_new_process) in [
             ("---", [false, false]),
             ("ccc", [false, false]),

@@ -287,7 +287,7 @@ mod tests {
     }
 
     #[test]
-    fn machine_already_found_with_vip_is_assumed_to_be_a_peer_unless_recheck_is_allowed() {
+    fn repeated_probe_skips_identifying_a_machine_that_answered_before() {
         assert_eq!(
             run_probe("pc", true, false),
             (vec![Reply::Host(MACHINE)], 1)

@@ -412,7 +412,7 @@ mod tests {
     }
 
     #[test]
-    fn leaders_link_is_reported_dead_only_if_vip_answered_earlier() {
+    fn vip_that_never_answered_probes_is_not_reported_as_dead_link() {
         let others = Neighbours::Others(at(0));
         assert_eq!(play(&mut watch(None), "-------", others), "????sss");
         assert_eq!(play(&mut watch(None), "lpppppp", others), "ammmmsd");

@@ -359,14 +359,14 @@ mod tests {
     }
 
     #[test]
-    fn leader_adds_single_vip_without_probe() {
+    fn leader_skips_duplicate_address_probe_if_group_has_only_one_vip() {
         let mut others = OtherMachines::new(vec![address(0)], true);
         assert!(others.next_probe().is_none());
         assert_eq!(desired_vips(&others, 1), [0]);
     }
 
     #[test]
-    fn vip_is_not_added_if_it_has_a_tombstone_or_tombstones_are_not_yet_read() {
+    fn leader_adds_only_vips_that_are_known_not_to_be_decommissioned() {
         let mut others = OtherMachines::new(vec![address(0), address(1)], false);
         others.record_removed(None);
         assert_eq!(desired_vips(&others, 2), [0; 0]);
@@ -396,7 +396,7 @@ mod tests {
     }
 
     #[test]
-    fn vips_are_probed_in_batches_then_only_duplicate_is_reprobed() {
+    fn vips_are_probed_in_batches_and_only_conflicting_ones_are_probed_again() {
         let mut others = OtherMachines::new((0..10).map(address).collect(), true);
         for _tenure in 0..2 {
             assert_eq!(desired_vips(&others, 10), [0; 0]);

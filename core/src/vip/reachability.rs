@@ -154,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn unknown_probe_outcome_resets_verdict_and_miss_count() {
+    fn inconclusive_probe_resets_vip_reachability_to_unknown() {
         assert_eq!(verdicts("mmmmmu")[4..], [Some(0), None]);
         assert_eq!(
             verdicts("mmmmummmmm")[4..],
@@ -164,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn probe_interval_up_to_three_seconds_does_not_delay_detection() {
+    fn unreachable_vip_is_detected_within_five_seconds_at_short_probe_intervals() {
         let at = |millis| Timestamp::from_boot(Duration::from_millis(millis));
         for (round, expected) in [(1000, 5000), (1560, 4560), (3000, 5000), (52_000, 54_000)] {
             let mut count = AnswerCount::default();

@@ -119,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn nftables_timeout_steps_are_multiples_of_20_ms_with_small_gaps_between_them() {
+    fn supported_nftables_timeouts_are_closely_spaced_multiples_of_20_ms() {
         assert!(STEPS.is_sorted_by(|a, b| a < b && b - a <= 20.max(b / 8)));
         assert!(STEPS.iter().all(|step| step % 20 == 0));
     }

@@ -169,7 +169,7 @@ fn deleting_interface_removes_its_addresses() {
 }
 
 #[test]
-fn notify_peers_events_are_counted() {
+fn kernel_requests_to_resend_gratuitous_arp_are_counted_per_interface() {
     let mut tables = Tables::default();
     let link_change = |requests| {
         let TableChange::Link { link, .. } = link(3, "bond0", &[]) else {
@@ -189,7 +189,7 @@ fn notify_peers_events_are_counted() {
 
 /// The kernel only keeps the protocol ID of the last program that modified an address.
 #[test]
-fn address_stays_ours_after_external_modification() {
+fn daemon_still_owns_its_address_after_another_program_modifies_it() {
     let mut tables = Tables::default();
     let (key, address) = entry(3, "192.0.2.9/32", 3);
     let by = |protocol, created| Address {
@@ -230,7 +230,7 @@ fn address_stays_ours_after_external_modification() {
 }
 
 #[test]
-fn table_tracks_whether_vip_was_added_before_hosts_own_addresses() {
+fn detects_when_vip_is_listed_before_the_hosts_own_address() {
     let mut tables = Tables::default();
     let first = |tables: &Tables| tables.comes_first(3, "192.0.2.9".parse().unwrap());
     put(&mut tables, 3, "192.0.2.9/32", 3);

@@ -186,7 +186,7 @@ fn sockets_left_by_previous_daemon_process_are_closed() {
 }
 
 #[test]
-fn old_leaders_tcp_connections_are_forgotten_after_two_connection_lists_from_new_leader() {
+fn standby_forgets_old_leaders_tcp_connections_after_two_updates_from_new_leader() {
     let mut address = away();
     receive_at(&mut address, at(0), list(1, 1, 1..2));
     receive_at(&mut address, at(1000), list(2, 1, 2..3));
@@ -208,7 +208,7 @@ fn old_leaders_tcp_connections_are_forgotten_after_two_connection_lists_from_new
 }
 
 #[test]
-fn connection_lists_of_three_latest_leaders_are_kept() {
+fn only_tcp_connections_of_the_last_three_leaders_are_remembered() {
     let mut address = away();
     for holder in 1..=9 {
         let parts = list(holder, 1, [holder.into()].into_iter());
@@ -219,7 +219,7 @@ fn connection_lists_of_three_latest_leaders_are_kept() {
 }
 
 #[test]
-fn tcp_resets_go_to_connections_of_most_recent_leader_before_those_of_earlier_leaders() {
+fn tcp_resets_are_sent_to_the_latest_leaders_clients_first() {
     let mut address = away();
     receive_at(&mut address, at(0), list(1, 1, 1..2));
     receive_at(&mut address, at(1000), list(2, 1, 2..3));
@@ -229,7 +229,7 @@ fn tcp_resets_go_to_connections_of_most_recent_leader_before_those_of_earlier_le
 }
 
 #[test]
-fn sockets_of_inherited_vip_are_closed_after_its_removal() {
+fn restarted_daemon_closes_client_sockets_only_after_vip_is_removed() {
     let mut address = Address::new(at(0), false);
     // The VIP is still on the interface, so the first list is empty and its clients stay connected.
     address.has_listed_last(at(5), Vec::new());

@@ -120,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn unquoted_yaml_strings_and_ordinary_numbers_are_read_unchanged_by_vip_manager() {
+    fn ordinary_unquoted_yaml_values_are_not_altered_by_type_coercion() {
         for plain in [
             "7",
             "-1",

@@ -176,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn daemon_ignores_file_lock_whose_holder_does_not_own_the_matching_unix_socket() {
+    fn file_lock_is_untrusted_if_lock_and_socket_belong_to_different_processes() {
         for (holder, socket) in [
             (7, 8),
             (-1, 8),
@@ -208,7 +208,7 @@ mod tests {
     }
 
     #[test]
-    fn only_held_posix_locks_on_namespace_file_are_parsed() {
+    fn proc_locks_parser_returns_only_held_posix_locks_on_the_given_file() {
         let table = "1: POSIX  ADVISORY  READ 7 00:04:4026531840 65536 65538\n\
                      1: -> POSIX  ADVISORY  WRITE 8 00:04:4026531840 65536 65536\n\
                      2: OFDLCK ADVISORY  READ -1 00:04:4026531840 65536 65536\n\

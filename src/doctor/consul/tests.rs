@@ -247,7 +247,7 @@ fn each_consul_fault_is_reported_with_expected_severity() {
 }
 
 #[test]
-fn doctor_does_not_warn_about_expiring_token_read_from_file_or_check_in_warning_state() {
+fn doctor_accepts_expiring_token_file_and_health_check_in_warning_state() {
     let silent = ConsulFacts {
         token: Ok(Some(Token {
             expiration_time: Some("2027-01-01T00:00:00Z".to_owned()),
@@ -357,7 +357,7 @@ fn timeout_is_not_blamed_on_token() {
 }
 
 #[test]
-fn doctor_does_not_report_missing_health_check_if_consul_is_unavailable_to_verify_token() {
+fn doctor_does_not_report_health_check_as_missing_when_consul_is_unavailable() {
     let with_token = |kind| ConsulFacts {
         token: Err(failure(kind, "failed")),
         checks: checked(Ok(None)),

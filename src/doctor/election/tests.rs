@@ -105,7 +105,7 @@ fn bad(case: &Case) -> Vec<Bad> {
 }
 
 #[test]
-fn lock_and_host_name_faults_have_expected_severity() {
+fn doctor_reports_invalid_lock_key_and_conflicting_host_names() {
     let lock = LOCK_FLAG;
     let (problem, warning) = (Level::Problem, Level::Warning);
     type Row = (Case, Option<(Level, &'static str, &'static str)>);
@@ -164,7 +164,7 @@ fn lock_and_host_name_faults_have_expected_severity() {
 }
 
 #[test]
-fn doctor_accepts_lock_key_whose_consul_flags_contain_a_voter_list_number() {
+fn doctor_accepts_lock_key_with_daemons_own_metadata_in_consul_flags() {
     let flags = guard_flags(ListNumber(NonZero::new(7).expect("not zero")));
     let found = bad(&facts(Some((flags, "web2", Some("n2"))), &[]));
     assert_eq!(found, [], "{flags:x}");
@@ -228,7 +228,7 @@ fn drained_host_gets_advice_to_run_resume() {
 }
 
 #[test]
-fn doctor_learns_current_leader_from_local_daemon_after_leaders_session_has_expired() {
+fn doctor_gets_leader_name_from_local_daemon_when_lock_has_no_holder() {
     let vouching = GroupReport {
         leader: Some("web2".to_owned()),
         ..standby()
@@ -241,7 +241,7 @@ fn doctor_learns_current_leader_from_local_daemon_after_leaders_session_has_expi
 }
 
 #[test]
-fn doctor_reports_missing_machine_id_only_if_host_is_configured_to_vouch_for_leader() {
+fn doctor_reports_missing_machine_id_only_if_configuration_needs_one() {
     let two = || facts(None, &[("web1", Some("n1")), ("web2", Some("n2"))]);
     assert_eq!(bad(&two()), []);
     let mut earlier = two();
@@ -265,7 +265,7 @@ fn doctor_reports_missing_machine_id_only_if_host_is_configured_to_vouch_for_lea
 }
 
 #[test]
-fn doctor_detects_on_either_host_that_standby_does_not_answer_leaders_heartbeats() {
+fn doctor_detects_unanswered_heartbeats_on_both_leader_and_standby() {
     let both = [("web1", Some("n1")), ("web2", Some("n2"))];
     let guarded = guard_flags(ListNumber(NonZero::new(7).expect("not zero")));
     let leader = |no_voters: Option<&str>| GroupReport {
@@ -299,7 +299,7 @@ fn doctor_detects_on_either_host_that_standby_does_not_answer_leaders_heartbeats
 }
 
 #[test]
-fn warning_on_leader_names_unresponsive_peer_and_port() {
+fn doctor_warning_about_unresponsive_peer_includes_host_name_and_port() {
     let both = [("web1", Some("n1")), ("web2", Some("n2"))];
     let daemon = Some(GroupReport {
         role: Role::Leader,
@@ -316,7 +316,7 @@ fn warning_on_leader_names_unresponsive_peer_and_port() {
 }
 
 #[test]
-fn denied_lock_read_is_a_problem_when_doctor_has_a_token() {
+fn doctor_reports_an_error_if_daemons_token_cannot_read_the_lock() {
     let denied = Failure::new(FailureKind::Denied, "Permission denied");
     let mut hidden = facts(None, &[]);
     (hidden.read.key, hidden.read.entries) = (Err(denied.clone()), Err(denied));
@@ -348,7 +348,7 @@ fn duplicate_host_name_is_reported_as_problem() {
 }
 
 #[test]
-fn missing_heartbeat_replies_are_reported_even_for_host_that_cannot_lead() {
+fn doctor_detects_unanswered_heartbeats_even_if_peer_is_ineligible_to_lead() {
     let mut led = facts(
         Some((LOCK_FLAG, "web1", Some("n1"))),
         &[("web1", Some("n1"))],
@@ -364,7 +364,7 @@ fn missing_heartbeat_replies_are_reported_even_for_host_that_cannot_lead() {
 }
 
 #[test]
-fn credentials_are_blamed_only_when_store_denies_the_read() {
+fn doctor_suggests_checking_credentials_only_after_a_permission_error() {
     for store in [&crate::wording::CONSUL, &crate::wording::ETCD] {
         for kind in [FailureKind::Denied, FailureKind::Unavailable] {
             let (mut case, failure) = (facts(None, &[]), Failure::new(kind, "failed"));

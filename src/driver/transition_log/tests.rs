@@ -22,7 +22,7 @@ fn codes(log: impl FnOnce()) -> Vec<&'static str> {
 }
 
 #[test]
-fn outage_log_code_depends_on_failed_operation() {
+fn failed_store_request_is_logged_with_an_event_code_matching_the_operation() {
     for (doing, phase, code) in [
         (StoreOperation::Renewing, Phase::Standby, code::RENEW_FAILED),
         (StoreOperation::Living, Phase::Standby, code::RENEW_FAILED),
@@ -60,7 +60,7 @@ fn outage_log_code_depends_on_failed_operation() {
 }
 
 #[test]
-fn lost_lock_log_code_depends_on_step_down_reason() {
+fn losing_the_lock_is_logged_with_an_event_code_matching_the_cause() {
     for (reason, code) in [
         (Some(StepDownReason::Stopping), code::LEADER_STOPPING),
         (Some(StepDownReason::SessionGone), code::LEADER_SESSION_LOST),

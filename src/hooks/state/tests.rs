@@ -88,7 +88,7 @@ fn leader_hook_waits_until_term_is_known_and_vip_is_added() {
 }
 
 #[test]
-fn standby_state_keeps_term_of_last_leadership() {
+fn former_leader_still_passes_its_last_election_term_to_hooks() {
     let mut follower = Follower::default();
     follower.take(OWN, &leading(), Some(7), None);
     let after = reported(follower.take(OWN, &standby(Some("web2")), None, None));
@@ -101,7 +101,7 @@ fn standby_state_keeps_term_of_last_leadership() {
 }
 
 #[test]
-fn status_maps_to_expected_hook_state() {
+fn daemon_status_determines_the_role_and_reason_passed_to_hooks() {
     let blocked = Status {
         blocker: Some(Blocker::InterfaceDown),
         ..standby(Some("web2"))
@@ -208,7 +208,7 @@ fn state(role: HookKind, term: u64, leader: &str) -> HookState {
 }
 
 #[test]
-fn unchanged_state_runs_no_hook_and_standby_hook_follows_leadership() {
+fn role_transition_determines_which_hook_runs_next() {
     let (leader, standby, fault) = (HookKind::Leader, HookKind::Standby, HookKind::Fault);
     let rows = [
         (None, (fault, 1, "a"), Some(fault)),

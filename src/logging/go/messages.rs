@@ -215,7 +215,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn store_failure_codes_map_to_go_messages() {
+    fn store_errors_are_logged_with_the_wording_of_the_go_implementation() {
         for (code, message) in [
             (code::RENEW_FAILED, "Failed to renew session, retrying"),
             (code::DESTROY_FAILED, "Failed to destroy session"),

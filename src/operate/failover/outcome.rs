@@ -102,7 +102,7 @@ mod tests {
     }
 
     #[test]
-    fn output_suggests_a_separate_failover_command_for_each_group_waiting_to_add_a_new_vip() {
+    fn output_suggests_a_separate_failover_command_for_each_waiting_group() {
         let lines = ["vip/a", "vip/b c"].map(crate::operate::failover::waits_for_new_vip);
         let shown = show(lines.into());
         for command in ["failover --force vip/a`", "failover --force 'vip/b c'`"] {
@@ -111,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn output_lists_new_leaders_separately_even_if_their_names_are_ip_addresses() {
+    fn output_does_not_merge_different_leaders_whose_names_are_ip_addresses() {
         let led = |host: &str| Outcome::NewLeader(host.to_owned());
         assert_eq!(
             show(vec![("a", led("10.0.0.1")), ("b", led("10.0.0.2"))]),

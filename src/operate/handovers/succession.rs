@@ -251,7 +251,7 @@ mod tests {
     }
 
     #[test]
-    fn successor_without_session_is_not_reported_as_leader() {
+    fn new_leader_counts_as_unconfirmed_after_losing_its_session() {
         let mut one = Succession::new(&GroupView::default(), None);
         let mut now = held_by_web2(true, None);
         one.update(&now);
@@ -270,7 +270,7 @@ mod tests {
     }
 
     #[test]
-    fn vip_removal_counts_as_failed_when_leader_cancels_its_step_down() {
+    fn aborted_handover_is_taken_to_mean_that_vip_removal_failed() {
         let removal_after = |reads: &[(&str, bool)]| {
             let view = GroupView {
                 session: Some(SessionId::new("old")),
@@ -294,7 +294,7 @@ mod tests {
     }
 
     #[test]
-    fn handover_is_complete_only_once_new_leader_has_written_its_voter_list_or_history_entry() {
+    fn handover_is_complete_only_after_new_leader_has_written_to_the_store() {
         for (lists_voters, records_move, has_list, moved_to, is_open) in [
             (true, false, false, None, true),
             (true, false, true, None, false),

@@ -89,7 +89,7 @@ mod tests {
     }
 
     #[test]
-    fn handover_without_a_free_lock_in_between_reports_no_leaderless_time() {
+    fn handover_report_omits_downtime_if_lock_was_never_seen_free() {
         let mut timer = HandoverTimer::new(Some(SessionId::new("a")));
         assert_eq!(timer.update(ms(100), &held("a")), None);
         let passed = timer.update(ms(210), &held("b")).unwrap();

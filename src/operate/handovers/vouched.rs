@@ -55,7 +55,7 @@ mod tests {
     use crate::operate::group::local_only;
 
     #[test]
-    fn command_waits_for_leader_to_have_a_voter_only_if_another_host_can_become_one() {
+    fn handover_waits_until_an_available_peer_extends_new_leaders_lease() {
         let lacks_with = |leader: Option<&str>, role: HostRole, voters: &[&str]| {
             let host = |host: &str, role| HostView {
                 host: host.to_owned(),

@@ -335,7 +335,7 @@ mod tests {
     }
 
     #[test]
-    fn status_text_of_cleanly_stopped_unit_is_ignored() {
+    fn cleanly_stopped_service_is_reported_without_its_old_error_message() {
         let stopped = FAILED
             .replace("vip-elector.service", "vip-elector@a.service")
             .replace("exit-code", "success")

@@ -149,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn text_after_colon_is_cut_from_health_check_failures_but_not_from_other_errors() {
+    fn health_check_output_is_stripped_from_failure_messages() {
         for state in [
             "check 'web' is critical",
             "check web is critical since 2026-11-22T12:04:05Z",

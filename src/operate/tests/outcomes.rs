@@ -493,14 +493,14 @@ async fn drain_succeeds_if_store_fails_after_new_leader_was_seen() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn drain_fails_if_host_becomes_leader_of_another_group_meanwhile_and_stays_leader() {
+async fn drain_fails_if_the_host_ends_up_leading_a_new_group() {
     let command = OperatorCommand::Drain(Some("web1".to_owned()));
     let (succeeded, _, _) = play(&config(3), &command, Daemons::GainOneGroup, Outage::Never).await;
     assert!(!succeeded);
 }
 
 #[tokio::test(start_paused = true)]
-async fn resume_succeeds_if_store_fails_after_its_write() {
+async fn undraining_a_host_succeeds_even_if_store_fails_right_afterwards() {
     let command = OperatorCommand::Resume(Some("web1".to_owned()));
     assert_ends(command, Daemons::HaveFollowed, Outage::AfterWrite, true).await;
 }

@@ -386,7 +386,7 @@ mod tests {
     }
 
     #[test]
-    fn full_heartbeat_cache_never_evicts_leaders_of_local_groups() {
+    fn full_cache_keeps_heartbeats_for_groups_that_this_host_belongs_to() {
         let (mut inboxes, _groups) = groups(100);
         for of in (1_000..2_000).chain(0..1_000) {
             inboxes.put_heartbeat(heartbeat(of));

@@ -55,7 +55,7 @@ fn join_installs_same_files_as_version_0_5_did_whether_or_not_host_runs_etcd() {
 }
 
 #[test]
-fn vip_changes_in_join_file_from_0_6_are_still_recognised() {
+fn join_file_from_older_release_keeps_its_history_of_vip_changes() {
     let samples = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/released/0.6.0");
     let (join, then) = (
         read(&samples.join("lb1.join")).unwrap(),
@@ -80,7 +80,7 @@ fn join_file_from_0_7_installs_shared_config_and_machine_file() {
 }
 
 #[test]
-fn join_file_from_0_7_installs_local_override_except_on_witness() {
+fn join_file_from_older_release_installs_the_expected_config_files() {
     let samples = Path::new(SAMPLES_OF_0_7).join("setup");
     for machine in ["b", "c"] {
         let join: JoinFile = read(&samples.join(format!("{machine}.join"))).unwrap();

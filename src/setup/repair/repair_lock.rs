@@ -59,7 +59,7 @@ pub(super) async fn release(join: &JoinFile, etcd: &Etcd<'_>) {
 #[cfg(test)]
 mod tests {
     #[test]
-    fn etcd_key_of_repair_lock_is_unchanged_since_version_0_5() {
+    fn name_of_etcd_key_that_serialises_repairs_matches_older_release() {
         let sample = include_str!("../../../tests/released/280bdfea/etcd-repair.json");
         let sample: serde_json::Value = sample.parse().unwrap();
         assert_eq!(sample[0]["key"], super::KEY);

@@ -447,7 +447,7 @@ fn reason_codes_of_versions_0_7_and_0_8_are_unchanged() {
 }
 
 #[test]
-fn advice_on_manually_added_vip_includes_forced_failover_while_lost_leader_blocks_takeover() {
+fn advice_on_manually_added_vip_suggests_forced_failover_only_when_needed() {
     for list in [None, Some(ListNumber(NonZero::<u32>::MIN))] {
         let mut verdict = evaluate(&VerdictFacts {
             election: Some(Election {
@@ -474,7 +474,7 @@ fn advice_on_manually_added_vip_includes_forced_failover_while_lost_leader_block
 }
 
 #[test]
-fn status_is_unknown_if_group_has_no_leader_but_vip_was_added_manually_on_another_host() {
+fn leaderless_group_with_manually_added_vip_has_status_unknown() {
     let why = crate::status::reported::Statement::read("", &["foreign-address".to_owned()]);
     let verdict = evaluate(&VerdictFacts {
         election: Some(Election {
@@ -494,7 +494,7 @@ fn status_is_unknown_if_group_has_no_leader_but_vip_was_added_manually_on_anothe
 }
 
 #[test]
-fn vip_is_not_down_while_another_standby_gets_probe_replies() {
+fn vip_is_not_reported_down_if_another_host_can_reach_it() {
     let mut sample: Value = include_str!("../../../tests/released/d600da71/status-standby.json")
         .parse()
         .unwrap();
@@ -575,7 +575,7 @@ fn remedies_suggest_init_and_join_only_for_private_etcd() {
 }
 
 #[test]
-fn monitoring_line_mentions_manually_added_vip_even_if_another_group_is_worse() {
+fn one_line_status_summary_always_warns_about_manually_added_vip() {
     let down = Verdict::of(State::Down.because(Kind::NoLeader, "nobody leads", "switch on lb1"));
     let mut served = down.clone();
     served.add_manual_vip("192.0.2.10", None, true);
@@ -587,7 +587,7 @@ fn monitoring_line_mentions_manually_added_vip_even_if_another_group_is_worse() 
 }
 
 #[test]
-fn reason_parsed_from_json_keeps_code_unknown_to_this_version() {
+fn unknown_reason_code_from_newer_version_survives_json_round_trip() {
     let written = Down.because(Kind::NotUp, "what", "remedy");
     let read: Reason = serde_json::from_value(json!(written)).unwrap();
     assert!(written.is(Kind::NotUp) && written.is(Kind::NoAddress));

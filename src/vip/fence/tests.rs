@@ -171,7 +171,7 @@ async fn unblocking_a_vip_waits_until_kernel_has_applied_the_change() {
 }
 
 #[tokio::test]
-async fn scheduling_vip_mute_times_out_if_kernel_does_not_answer_before_lease_ends() {
+async fn setting_vip_expiry_in_nftables_times_out_if_kernel_is_unresponsive() {
     let (kernel, fence) = open();
     kernel.set_busy(true);
     for _ in 0..2 {
@@ -239,7 +239,7 @@ async fn vip_of_previous_process_is_blocked_when_nftables_rules_are_restored() {
 }
 
 #[tokio::test]
-async fn exempt_vip_stays_unblocked_when_nftables_rules_are_restored() {
+async fn restoring_nftables_rules_does_not_block_a_deliberately_unblocked_vip() {
     let (kernel, fence) = open();
     let [gone, fenced_again] = ["192.0.2.10", "192.0.2.11"].map(|address| address.parse().unwrap());
     for address in [address(), gone, fenced_again] {
@@ -274,7 +274,7 @@ async fn extending_fence_deadline_does_not_block_while_kernel_is_busy() {
 }
 
 #[tokio::test]
-async fn outdated_extension_does_not_override_newer_fence_deadline() {
+async fn late_lease_extension_does_not_revive_a_cancelled_lease() {
     let (_, fence) = open();
     let end = clock::now() + WAIT_TIMEOUT;
     fence.mute_at(&eth0(), address(), end).await.unwrap();

@@ -138,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn address_lifetime_may_exceed_lease_only_with_nftables_fence() {
+    fn vip_may_outlive_leader_lease_only_if_nftables_will_block_its_traffic() {
         assert_eq!(seconds(request(0, 1900, true)), Some(3));
         assert_eq!(seconds(request(0, 1900, false)), Some(1));
     }
@@ -170,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn covered_until_and_is_met_by_agree_on_when_vip_lifetime_needs_refreshing() {
+    fn predicted_vip_refresh_time_matches_when_refresh_is_actually_needed() {
         let kinds: [fn(u64) -> Request; 2] =
             [|now| request(now, 790, true), |now| quiet(now, true)[0]];
         for request in kinds {
@@ -191,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn no_lifetime_is_granted_after_lease_expiry() {
+    fn vip_lifetime_is_not_renewed_after_leader_lease_expires() {
         assert_eq!(seconds(request(0, 0, true)), None);
     }
 }

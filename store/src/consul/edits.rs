@@ -94,7 +94,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn edit_conditions_become_transaction_checks() {
+    fn conditional_writes_and_deletes_translate_to_consul_transaction_operations() {
         let write = Write::plain("g/a", b"x");
         let mut put = Edit::put("g", "g/a".to_owned(), "x");
         assert_eq!(operations(&put.clone().if_at(0)), [Op::Cas(write, 0)]);

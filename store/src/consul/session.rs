@@ -333,7 +333,7 @@ mod tests {
     }
 
     #[test]
-    fn session_binds_checks_by_type_and_always_includes_serf_health() {
+    fn session_request_lists_node_checks_and_service_checks_separately() {
         assert!(
             written(&[BoundCheck::Node("c")], None)
                 .contains(r#""NodeChecks":["serfHealth","c"],"ServiceChecks":[]"#)

@@ -193,7 +193,7 @@ fn candidate_count_and_lock_delay_are_capped() {
 }
 
 #[test]
-fn switchover_request_must_be_host_name_or_empty() {
+fn switchover_target_is_trimmed_and_invalid_names_are_ignored() {
     let longest = "x".repeat(MAX_VALUE);
     for (text, to) in [
         ("", None),
@@ -216,7 +216,7 @@ fn switchover_request_must_be_host_name_or_empty() {
 }
 
 #[test]
-fn drain_key_drains_host_regardless_of_content() {
+fn host_is_drained_if_its_drain_key_exists_with_any_value() {
     let (group, ignored) = read_all(vec![
         ("drain/", entry(b"", None)),
         ("drain/a/b", entry(b"", None)),
@@ -291,7 +291,7 @@ fn witness_entry_is_not_read_as_candidate() {
 }
 
 #[test]
-fn member_entry_round_trips_without_session() {
+fn member_entry_is_readable_even_if_no_session_owns_its_key() {
     let contact = Contact {
         address: "10.0.0.1:8547".parse().unwrap(),
         secret: Secret([7; 32]),

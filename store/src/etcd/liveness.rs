@@ -246,7 +246,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn status_records_from_released_versions_round_trip() {
+    fn host_status_json_written_by_earlier_releases_round_trips() {
         for sample in [
             include_str!("../../../tests/released/8e77146c/etcd.json"),
             include_str!("../../../tests/released/597231f5/etcd.json"),

@@ -377,7 +377,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn overwriting_leader_key_does_not_make_our_session_holder_of_a_free_lock() {
+    fn overwriting_the_leader_key_does_not_acquire_the_lock() {
         let key = |name: &str, value: &str, changed, lease| KeyValue {
             key: name.to_owned(),
             value: value.into(),

@@ -56,7 +56,7 @@ fn deposed(leader: &str, second: u64) -> Event {
 }
 
 #[test]
-fn third_host_can_record_failover_cause_before_or_after_new_leader_writes() {
+fn failover_cause_reported_by_observer_is_recorded_regardless_of_write_order() {
     let (witness, new) = (
         [deposed("a", 4)],
         [began(5, Some("a"), PreviousEnd::Released)],
@@ -137,7 +137,7 @@ fn late_move_is_inserted_in_chronological_order() {
 }
 
 #[test]
-fn daemon_restart_that_reuses_its_session_is_added_to_history_only_if_leader_changed() {
+fn daemon_restart_without_leader_change_is_not_recorded_in_history() {
     let adopted = [began(5, None, PreviousEnd::Adopted)];
     assert_eq!(after(&[("a", &adopted), ("b", &adopted)]), ["a>b ?"]);
 }

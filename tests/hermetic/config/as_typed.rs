@@ -144,7 +144,7 @@ fn route_without_prefix_length_warns_and_becomes_host_route() {
 }
 
 #[test]
-fn route_indistinguishable_from_system_route_causes_warning() {
+fn config_warns_about_route_that_could_be_confused_with_an_os_route() {
     all_are(
         Verdict::Warned,
         &[(
@@ -207,7 +207,7 @@ fn unquoted_brackets_are_rejected_with_quoting_hint() {
 }
 
 #[test]
-fn ip_command_syntax_in_vip_is_rejected_with_yaml_hint() {
+fn vip_written_in_iproute2_syntax_is_rejected_with_yaml_equivalent() {
     all_are(
         Verdict::Refused,
         &[

@@ -69,7 +69,7 @@ fn changing_announcement_settings_restarts_group() {
 }
 
 #[test]
-fn store_access_health_and_log_changes_need_no_restart() {
+fn changing_credentials_health_checks_or_logging_needs_no_restart() {
     let from = managed("").good();
     let to = managed(
         "dcs-endpoints: https://consul:8501\nvip-elector:\n  health-url: http://127.0.0.1/\n  \

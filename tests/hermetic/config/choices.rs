@@ -76,7 +76,7 @@ fn misspelled_option_or_keyword_gets_suggestion() {
 }
 
 #[test]
-fn reclaim_after_never_flag_overrides_config_file() {
+fn command_line_can_disable_reclaim_timeout_set_in_config_file() {
     let file = |time| {
         Host::with_file(format!(
             "dcs-type: consul\ntrigger-key: a/b\nvip-elector: {{reclaim-after: {time}}}\n"

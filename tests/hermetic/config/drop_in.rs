@@ -183,7 +183,7 @@ fn quoted_and_unquoted_scalars_are_equivalent() {
 /// vip-manager would convert the unquoted value, so it would never match the leader's name and the
 /// host would never get the VIP.
 #[test]
-fn unquoted_value_that_vip_manager_would_convert_is_rejected() {
+fn unquoted_string_that_yaml_would_alter_as_number_or_date_is_rejected() {
     for (written, read) in [
         ("007", "7"),
         ("1.10", "1.1"),

@@ -191,7 +191,7 @@ fn etcd_credentials_of_vip_manager_are_ignored_but_its_ca_is_used() {
 }
 
 #[test]
-fn etcd_credentials_in_vip_elector_settings_are_used_without_warnings() {
+fn etcd_password_and_certificates_are_loaded_from_credentials_directory() {
     let config = etcd(SHARED)
         .variable("ETCDCTL_USER", "vip")
         .variable("CREDENTIALS_DIRECTORY", "/c")

@@ -147,7 +147,7 @@ fn legacy_names_work_and_warnings_give_current_names() {
 }
 
 #[test]
-fn etcd_tls_settings_also_apply_to_patroni_and_hide_password() {
+fn etcd_certificate_settings_also_apply_in_patroni_mode() {
     let keys = "etcd-ca-file: /ca\netcd-cert-file: /cert\netcd-key-file: /key\netcd-user: reader\netcd-password: 00420042\n";
     for source in ["trigger-key: /db/main/leader\n", "dcs-type: patroni\n"] {
         let host = with_keys(&format!(
@@ -178,7 +178,7 @@ fn all_patroni_mode_config_errors_are_reported_together() {
 }
 
 #[test]
-fn unsupported_store_or_misplaced_patroni_url_gets_hint() {
+fn config_errors_suggest_the_correct_way_to_use_patroni() {
     let output = with_keys("dcs-type: zookeeper\ntrigger-key: /db/main/leader\n").refusal();
     assert!(output.contains("dcs-type: patroni"), "{output}");
     let output = Host::minimal("vip-elector:\n  patroni-url: http://127.0.0.1:8008\n").refusal();

@@ -80,7 +80,7 @@ fn file_options_apply_per_group_and_flags_apply_to_all() {
 }
 
 #[test]
-fn lock_delay_scaled_for_many_groups_is_labelled_as_such() {
+fn config_dump_explains_that_default_lock_delay_was_raised_for_many_vips() {
     let host = (1..=251).fold(with_directory(&[]), |host, number| {
         let text = format!("{{dcs-type: consul, trigger-key: v/{number}, ip: 192.168.7.{number}, netmask: 32, interface: bond0}}");
         host.file(&format!("{D}/{number}.yml"), text)

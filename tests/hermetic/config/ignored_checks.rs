@@ -25,7 +25,7 @@ fn assert_warns(host: &Host, name: &str, text: &str) {
 }
 
 #[test]
-fn unquoted_shell_negation_is_rejected_with_working_alternative() {
+fn error_for_unquoted_exclamation_mark_shows_how_to_quote_the_command() {
     for command in ["! test -e /m", "! grep -q 'a b' /m", "! false"] {
         let refusal = own(&format!("health-command: {command}")).refusal();
         let spelling = refusal.rsplit('`').nth(1).unwrap();
@@ -40,7 +40,7 @@ fn unquoted_shell_negation_is_rejected_with_working_alternative() {
 }
 
 #[test]
-fn unquoted_negation_is_rejected_in_every_check_and_hook() {
+fn unquoted_leading_exclamation_mark_is_rejected_in_checks_and_hooks() {
     for host in [
         own("health-command: ! 'test -e /m'"),
         own("health-command:\n    ! test -e /m"),
@@ -59,7 +59,7 @@ fn unquoted_negation_is_rejected_in_every_check_and_hook() {
 }
 
 #[test]
-fn yaml_tags_cause_warning_that_omits_their_text() {
+fn yaml_tag_causes_a_warning_that_does_not_leak_secrets() {
     for value in ["!test -e /m", "!/bin/check a", "!!str a", "!vault |\n    a"] {
         assert_warns(
             &own(&format!("health-command: {value}")),

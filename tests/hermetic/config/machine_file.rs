@@ -61,7 +61,7 @@ fn local_file_overrides_shared_config_but_cannot_change_trigger_key() {
 }
 
 #[test]
-fn shared_file_must_not_contradict_machine_file() {
+fn cluster_wide_config_must_not_contradict_per_machine_config() {
     for shared in [
         format!("trigger-value: lb2\n{SHARED}"),
         format!("{SHARED}  witness: true\n"),
@@ -89,7 +89,7 @@ fn witness_ignores_checks_and_hooks_and_needs_no_interface() {
 }
 
 #[test]
-fn key_port_or_vip_used_by_another_service_is_rejected() {
+fn two_daemons_cannot_share_a_leader_key_or_port_or_vip() {
     let parts = [("vip/api", "vip/web"), ("8549", "8550"), ("9.9/", "9.8/")];
     let beside = |same: &str| {
         let others = parts.iter().filter(|(old, _)| *old != same);
@@ -121,7 +121,7 @@ fn key_port_or_vip_used_by_another_service_is_rejected() {
 }
 
 #[test]
-fn unused_local_file_causes_warning() {
+fn override_file_that_matches_no_config_file_causes_a_warning() {
     for (name, is_named) in [
         ("api.yml", false),
         ("api.yml~", false),

@@ -181,7 +181,7 @@ fn problems_and_warnings_quote_no_command_or_url() {
 }
 
 #[test]
-fn description_masks_credentials_and_query_of_urls() {
+fn config_dump_masks_credentials_and_query_strings_in_urls() {
     let command = format!("curl 'https://u:{MARK}@h/up?token={MARK}' -f");
     let commands = COMMANDS.map(|it| (it, command.clone(), "curl 'https://***@h/up?***' -f"));
     let url = format!("http://h/up?token={MARK}");

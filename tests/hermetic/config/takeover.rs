@@ -56,7 +56,7 @@ fn health_peer_and_priority_options_are_read_from_file() {
 }
 
 #[test]
-fn health_peer_and_priority_flags_override_file() {
+fn command_line_flags_override_failover_settings_in_config_file() {
     let text = "vip-elector:\n  check-id: web\n  check-mode: watch\n  health-command: a\n  \
                 health-interval: 2s\n  health-timeout: 3s\n  health-fall: 4\n  health-rise: 5\n  \
                 liveness-ttl: 4s\n  peer-watch: off\n  peer-listen: 127.0.0.1:1\n  peer-interval: \
@@ -95,7 +95,7 @@ fn health_peer_and_priority_flags_override_file() {
 }
 
 #[test]
-fn peer_watch_off_disables_peer_settings() {
+fn turning_off_peer_monitoring_also_disables_the_heartbeat_listener() {
     let config = Host::minimal("").argument("--peer-watch=off").good();
     assert_eq!(config.peers, None);
     assert!(!config.describe().contains("peer-listen"));

@@ -25,7 +25,7 @@ fn retiring_a_vip_ignores_store_read_errors_for_groups_that_do_not_have_that_vip
 }
 
 #[test]
-fn in_patroni_mode_status_for_a_non_leader_host_exits_1_only_if_there_is_no_leader() {
+fn status_command_in_patroni_mode_exits_0_if_another_host_is_leader() {
     for (content, expected) in [(Content::default(), 1), (led(&["pg/leader"]), 0)] {
         let (consul, folder) = (Consul::with(content), config_dir([]));
         let url = &consul.url;
@@ -44,7 +44,7 @@ fn in_patroni_mode_status_for_a_non_leader_host_exits_1_only_if_there_is_no_lead
 }
 
 #[test]
-fn drain_with_unless_last_flag_is_refused_if_vip_manager_is_stopped_on_the_only_standby() {
+fn guarded_drain_is_refused_if_the_only_standby_has_vip_manager_stopped() {
     let stopped = json!({"state": "at-risk", "code": "no-vip-manager",
         "what": "vip-manager is stopped", "remedy": "start vip-manager"});
     for (reasons, is_refused) in [(json!([stopped]), true), (json!([]), false)] {

@@ -199,7 +199,7 @@ fn refused_drain_changes_no_group_of_any_daemon() {
 }
 
 #[test]
-fn doctor_waits_once_for_unreachable_stores() {
+fn doctor_command_checks_several_unreachable_stores_in_parallel() {
     let (silent, directory) = (TcpListener::bind("127.0.0.1:0").unwrap(), config_dir([]));
     let (url, directory) = (
         format!("http://{}", silent.local_addr().unwrap()),

@@ -128,7 +128,7 @@ fn status_drain_and_resume_include_crashed_daemon_until_its_config_file_is_remov
 }
 
 #[test]
-fn status_drain_and_resume_include_stopped_systemd_service_unless_it_is_disabled() {
+fn cli_commands_include_a_stopped_systemd_service_only_if_it_is_enabled() {
     on_own_host(|consul| {
         // The lock file of a trial run must not count on a host with systemd.
         drop(start("b"));
@@ -153,7 +153,7 @@ fn drain_and_resume_fail_if_config_file_of_a_stopped_service_cannot_be_found() {
 }
 
 #[test]
-fn status_drain_and_resume_include_groups_in_config_dir_of_stopped_but_enabled_service() {
+fn cli_commands_find_groups_in_config_directory_of_a_stopped_service() {
     on_own_host(|consul| {
         let groups = format!("{FILES}/groups");
         fs::create_dir(&groups).unwrap();

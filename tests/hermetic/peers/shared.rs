@@ -67,7 +67,7 @@ async fn shared_heartbeat_is_sent_once_and_received_by_all_groups() {
 /// A stopping voter waits until the heartbeats show that no group still has a short lease, so a
 /// shared heartbeat must carry the shortest timeout.
 #[tokio::test]
-async fn heartbeat_shared_by_groups_advertises_their_shortest_timeout() {
+async fn heartbeat_sent_for_several_groups_carries_the_smallest_of_their_heartbeat_timeouts() {
     let interval = Duration::from_millis(200);
     let (ours, theirs) = (Host::new().await, Host::new().await);
     let (contact, mut receiver, _, _) = theirs.deliver();
@@ -201,7 +201,7 @@ async fn handover_notification_reaches_only_its_own_group() {
 }
 
 #[tokio::test]
-async fn group_receives_latest_heartbeat_before_a_peers_query_whether_leader_is_alive() {
+async fn buffered_heartbeat_is_delivered_before_a_query_that_arrived_later() {
     let Host { contact, post, .. } = Host::new().await;
     // In a process with many groups, only a few receive each request. Group 13 is one of those
     // chosen for this one.
@@ -230,7 +230,7 @@ async fn group_receives_latest_heartbeat_before_a_peers_query_whether_leader_is_
 }
 
 #[tokio::test]
-async fn peer_queries_whether_leader_is_alive_are_spread_round_robin_over_a_few_groups() {
+async fn each_incoming_query_is_delivered_to_a_different_small_subset_of_groups() {
     let Host { contact, post, .. } = Host::new().await;
     let interval = Duration::from_secs(60);
     let listens_to = Some(heartbeat(1).leader);
@@ -289,7 +289,7 @@ async fn daemon_with_many_groups_does_not_deliver_every_heartbeat_to_each_group(
 }
 
 #[tokio::test]
-async fn group_is_notified_when_leaders_heartbeats_stop_in_daemon_with_many_groups() {
+async fn shared_socket_notifies_group_when_heartbeats_from_the_leader_stop() {
     let Host { contact, post, .. } = Host::new().await;
     let interval = Duration::from_millis(50);
     let mut crowd = post.open_sparse(&contact.secret, interval, GroupId(1));

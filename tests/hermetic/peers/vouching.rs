@@ -39,7 +39,7 @@ async fn lease_promise_is_accepted_only_from_peer_that_was_asked() {
 }
 
 #[tokio::test]
-async fn lease_promises_of_groups_sharing_a_secret_are_sent_in_one_datagram() {
+async fn heartbeat_replies_of_several_groups_are_batched_into_one_datagram() {
     const GROUPS: u64 = 3;
     let interval = Duration::from_millis(100);
     let voter = Host::new().await;
@@ -86,7 +86,7 @@ async fn lease_promises_of_groups_sharing_a_secret_are_sent_in_one_datagram() {
 }
 
 #[tokio::test]
-async fn socket_task_answers_lease_extension_requests_on_behalf_of_group_only_while_delegated() {
+async fn background_task_replies_to_heartbeats_only_while_automatic_replies_are_enabled() {
     let interval = Duration::from_secs(60);
     let Host { contact, post, .. } = Host::new().await;
     let mut voter = post.open_shared(&contact.secret, interval, GroupId(1));

@@ -117,7 +117,7 @@ fn summary_metrics_do_not_grow_with_group_count() {
 }
 
 #[test]
-fn shortest_lease_metric_is_omitted_without_leading_group() {
+fn shortest_lease_metric_is_omitted_if_this_host_is_not_a_leader() {
     for groups in [Vec::new(), vec![standby("a")]] {
         let text = metrics(&summary(groups));
         assert!(!text.contains("\nvip_elector_shortest_lease_left_seconds"));

@@ -286,7 +286,7 @@ fn unrelated_faults_are_separate_problems() {
 }
 
 #[test]
-fn check_output_is_shown_once() {
+fn status_page_shows_output_of_failed_health_check_only_once() {
     let reason = "health-command exited with status 1, and said \"<html>\"";
     let mut group = led("a", &["web1", "web2"], &[]);
     then(&mut group, |status| {
@@ -318,7 +318,7 @@ fn lock(state: LockState) -> LockRead {
 }
 
 #[test]
-fn start_time_of_already_running_leader_is_read_from_its_peer_list() {
+fn status_page_shows_leader_start_time_recorded_in_the_store() {
     let mut group = standby("a");
     let number = ListNumber(std::num::NonZero::new(3).unwrap());
     let mut since = |list| {

@@ -15,7 +15,7 @@ use vip_elector::status::{Report, Role, TRANSITIONS};
 use super::{NOW, begin, group, leader, respond_to, standby, then, view};
 
 #[test]
-fn status_report_round_trips_and_matches_snapshot() {
+fn status_json_round_trips_and_matches_golden_file() {
     let view = view(vec![leader("service/pg/leader"), standby("odd \"key\"")]);
     let answer = respond_to(&view, NOW + Duration::from_secs(1), "/status");
     assert_eq!(answer.content_type, "application/json");
@@ -102,7 +102,7 @@ fn state_and_reasons(group: &Snapshot) -> (String, Option<String>, Option<String
 }
 
 #[test]
-fn reason_for_not_leading_shows_the_time_when_it_began() {
+fn status_reports_why_and_since_when_a_host_cannot_be_leader() {
     let mut group = group("key", true);
     let mut second = 5;
     let mut when =

@@ -104,7 +104,7 @@ fn code(view: &View, now: Timestamp, question: &str) -> &'static str {
 }
 
 #[test]
-fn failed_group_is_live_but_not_ready_or_leader() {
+fn failed_group_passes_livez_endpoint_but_fails_readyz_and_leader_endpoints() {
     let mut failed = leader("bad");
     let counted = failed.counters.transitions.clone();
     failed.fail("its key is not a lock".to_owned(), begin());

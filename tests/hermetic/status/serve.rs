@@ -120,7 +120,7 @@ async fn status_socket_has_mode_660_and_is_removed_on_drop() {
 }
 
 #[tokio::test]
-async fn thousand_groups_share_one_socket_descriptor() {
+async fn serving_on_1000_unix_socket_paths_does_not_open_1000_file_descriptors() {
     let open = || std::fs::read_dir("/proc/self/fd").unwrap().count();
     let served = Served::start();
     let path = |name: usize| served.directory.path().join(name.to_string());

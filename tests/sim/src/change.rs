@@ -201,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn group_read_ignores_unheld_and_malformed_candidate_entries() {
+    fn listing_candidates_skips_malformed_keys_and_keys_without_a_session() {
         let (mut replica, session) = server(StoreKind::Consul);
         make(&mut replica, &Change::RegisterCandidate(session.clone())).unwrap();
         let Replica::Consul(store) = &mut replica else {
@@ -236,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn marking_etcd_lock_as_abandoned_fails_if_another_writer_changed_the_key_meanwhile() {
+    fn conditional_write_to_etcd_lock_fails_after_a_concurrent_write() {
         for is_written_since in [false, true] {
             let (mut store, session) = server(StoreKind::Etcd);
             let voters = VotersChange::Missing;

@@ -73,7 +73,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn drifting_clock_computes_the_real_time_at_which_it_first_shows_a_given_value() {
+    fn simulated_drifting_clock_converts_local_time_back_to_real_time() {
         for drift in [-5_000, -1, 0, 1, 5_000] {
             let clock = Clock::new(Duration::from_millis(7), Duration::from_secs(3), drift);
             for millis in [3_000, 3_001, 14_203, 163_000] {

@@ -80,7 +80,7 @@ mod tests {
     use crate::election::machine::tests::fixtures::*;
 
     #[test]
-    fn requests_and_records_get_distinct_ids() {
+    fn store_requests_and_disk_writes_get_distinct_operation_ids() {
         let mut outbox = Outbox::new(&default_lease_params());
         let first = outbox.call(at(0), Duration::ZERO, Call::Read).op;
         let record = outbox.remember(SessionRecord::Nothing);

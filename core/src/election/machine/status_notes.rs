@@ -30,7 +30,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn handover_target_is_reported_in_status_only_once_but_counters_persist() {
+    fn next_state_machine_step_clears_handover_target_but_keeps_overwrite_counter() {
         let mut notes = StatusNotes {
             overwritten: 1,
             handed_to: Some("web2".into()),

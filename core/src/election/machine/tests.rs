@@ -111,7 +111,7 @@ fn election_stops_without_creating_session_if_key_is_not_a_lock() {
 }
 
 #[test]
-fn standby_marks_lock_as_abandoned_when_key_is_overwritten_and_leaders_session_is_gone() {
+fn standby_treats_overwritten_lock_key_without_holder_as_leader_failure() {
     let mut bench = Bench::standby(LeaseParams::managed(D, T));
     bench.answer_read(held(6, "theirs"));
     bench.answer(Kind::Watch, Ok(Answer::Lock(not_a_lock(9))));
@@ -244,7 +244,7 @@ fn standby_acquires_lock_as_soon_as_watch_shows_it_released() {
 }
 
 #[test]
-fn lock_delay_is_counted_from_read_response_that_shows_lock_abandoned() {
+fn lock_delay_starts_only_once_a_read_confirms_leaders_session_has_ended() {
     let mut bench = Bench::standby(LeaseParams::managed(D, T));
     bench.answer_read(held(6, "theirs"));
     bench.answer(Kind::SessionLockDelay, Ok(Answer::LockDelay(Some(D))));
@@ -334,7 +334,7 @@ fn standby_waits_for_leaders_longer_lock_delay() {
 }
 
 #[test]
-fn standby_creates_missing_lock_key_before_waiting_out_lock_delay() {
+fn standby_recreates_deleted_lock_key_and_acquires_it_after_lock_delay() {
     let mut bench = Bench::standby(LeaseParams::managed(D, T));
     bench.answer_read(missing(6));
     assert!(bench.has_request(Kind::MarkAbandoned));
@@ -464,7 +464,7 @@ fn session_creation_is_retried_while_check_is_missing_or_critical() {
 }
 
 #[test]
-fn liveness_check_is_still_refreshed_while_failing_health_check_prevents_a_session() {
+fn daemon_keeps_reporting_itself_alive_while_service_health_check_fails() {
     for (kind, is_alive) in [
         (FailureKind::CheckCritical, true),
         (FailureKind::CheckPending, true),
@@ -522,7 +522,7 @@ fn leader_releases_lock_when_it_can_no_longer_hold_the_vip() {
 /// This host started after the key was overwritten, and so has never seen the lock flag. It
 /// recognises the key as a lock only if a candidate's session held it.
 #[test]
-fn overwritten_lock_key_is_still_treated_as_a_lock_if_a_group_hosts_session_held_it() {
+fn new_standby_recognises_overwritten_lock_key_by_the_session_holding_it() {
     for (holder, is_lock) in [("of web2", true), ("of somebody", false)] {
         let mut bench = Bench::with(takeover::options(), takeover::others());
         let mut key = overwritten(9);
@@ -536,7 +536,7 @@ fn overwritten_lock_key_is_still_treated_as_a_lock_if_a_group_hosts_session_held
 }
 
 #[test]
-fn leader_rewrites_overwritten_key_once() {
+fn leader_repairs_overwritten_lock_key_with_a_single_write() {
     let mut bench = Bench::leader(LeaseParams::managed(D, T));
     bench.answer(Kind::AnyWatch, Ok(Answer::Lock(overwritten(9))));
     bench.answer_read(overwritten(9));

@@ -70,7 +70,7 @@ fn host_preempts_only_if_its_configured_and_current_priority_are_both_higher() {
 }
 
 #[test]
-fn preemption_requests_back_off_only_if_leader_is_allowed_to_refuse_them() {
+fn preemption_retries_use_exponential_backoff_only_if_leader_can_reject_them() {
     for (leader_may_refuse, expected) in [(true, [1, 11, 31, 71]), (false, [1, 11, 21, 31])] {
         let group = Standing {
             leader_may_refuse,
@@ -142,7 +142,7 @@ fn rebalancing_moves_groups_in_small_batches_without_repeats() {
 }
 
 #[test]
-fn rebalancing_moves_no_group_that_just_moved_or_that_this_host_should_not_give_away() {
+fn rebalancing_skips_recently_moved_groups_and_respects_leadership_and_priority() {
     let mut moved_here = forty(OWN, &[(OWN, 0), ("web2", 0)]);
     moved_here
         .iter_mut()

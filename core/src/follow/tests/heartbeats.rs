@@ -96,7 +96,7 @@ fn vip_holder_survives_store_outage_as_long_as_peer_promises_not_to_take_over() 
 }
 
 #[test]
-fn new_leader_does_not_take_vip_until_its_promise_to_the_previous_holder_has_expired() {
+fn new_leader_waits_out_the_lease_it_granted_to_the_old_leader() {
     for (silence, short_for, wait) in [(0, 48, 19_750), (20_000, 48, 1000), (20_000, 0, 4000)] {
         let mut bench = Bench::of_pair();
         bench.receive(Claim::Lease, 0, short_for);
@@ -106,7 +106,7 @@ fn new_leader_does_not_take_vip_until_its_promise_to_the_previous_holder_has_exp
 }
 
 #[test]
-fn new_leader_takes_vip_early_when_peer_reports_that_it_holds_no_lease() {
+fn new_leader_takes_vip_early_once_old_leader_reports_releasing_it() {
     for (silence, holds) in [(0, true), (5000, false)] {
         let mut bench = Bench::of_pair();
         bench.receive(Claim::Lease, 0, 0);
@@ -118,7 +118,7 @@ fn new_leader_takes_vip_early_when_peer_reports_that_it_holds_no_lease() {
 }
 
 #[test]
-fn leader_drops_vip_in_store_outage_if_another_patroni_claims_to_be_leader() {
+fn leader_drops_vip_if_peer_also_claims_leadership_during_store_outage() {
     for seen in [None, Some(OWN)] {
         let mut bench = Bench::with_short_lease();
         bench.receive(IDLE, 20, 0);
@@ -149,7 +149,7 @@ fn host_regains_vip_quickly_after_short_outage_if_leader_key_is_unchanged() {
 /// Before it promised, the peer may have waited out the short lease of 1 s and started a lease of
 /// its own.
 #[test]
-fn late_peer_acknowledgement_does_not_extend_short_lease() {
+fn late_heartbeat_reply_does_not_extend_the_leaders_lease() {
     for (delay, holds) in [(500, true), (1500, false)] {
         let mut bench = Bench::of_pair();
         bench.run(250, Some(OWN), None);
@@ -163,7 +163,7 @@ fn late_peer_acknowledgement_does_not_extend_short_lease() {
 }
 
 #[test]
-fn last_vip_holder_in_paused_cluster_takes_vip_back_once_peer_confirms_not_holding_it() {
+fn host_regains_vip_in_patroni_maintenance_mode_once_peer_reports_being_idle() {
     let mut bench = Bench::with_short_lease();
     bench.step(Event::Paused(true));
     bench.run(5000, None, None);
@@ -191,7 +191,7 @@ fn primary_without_replicas_keeps_vip_in_store_outage_unless_patroni_is_paused()
 }
 
 #[test]
-fn peers_pending_claim_to_vip_cannot_be_withdrawn_by_a_different_process_on_that_peer() {
+fn only_the_process_that_claimed_the_vip_can_withdraw_its_claim() {
     let (pending, idle, idle_of_another) = (
         (1 << 100, Claim::Pending),
         ((1 << 100) + 1, IDLE),
@@ -222,7 +222,7 @@ fn peers_pending_claim_to_vip_cannot_be_withdrawn_by_a_different_process_on_that
 }
 
 #[test]
-fn primary_in_patroni_failsafe_mode_keeps_vip_while_other_member_denies_being_leader() {
+fn primary_keeps_vip_during_store_outage_in_patroni_failsafe_mode() {
     // The first case meets all conditions for keeping the VIP. Each other case violates one.
     for case in [
         "all is so",

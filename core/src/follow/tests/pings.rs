@@ -39,7 +39,7 @@ impl Bench {
 }
 
 #[test]
-fn new_leader_takes_vip_after_one_unanswered_ping_if_no_earlier_ping_was_answered() {
+fn new_leader_needs_only_one_ping_to_conclude_that_vip_is_unused() {
     assert_eq!(Bench::about_to_ping().silent_pings(), Some(1));
 }
 
@@ -56,7 +56,7 @@ fn vip_that_answered_a_ping_is_taken_only_after_eight_unanswered_pings_in_a_row(
 /// A replica's wait restarts whenever the replica lags, while the host that answered the ping still
 /// has the VIP.
 #[test]
-fn host_remembers_that_vip_answered_a_ping_when_its_takeover_delay_restarts() {
+fn restarting_takeover_delay_does_not_forget_earlier_ping_replies_from_vip() {
     let mut bench = Bench::about_to_ping();
     bench.ping(true);
     bench.run(250, Some(Seen::Other(None)), patroni_answer(503, false));

@@ -85,7 +85,7 @@ fn stale_reads_alone_grant_no_lease() {
 }
 
 #[test]
-fn standby_ignores_lease_offered_by_old_leader_if_it_has_only_had_stale_store_reads() {
+fn stale_store_reads_are_not_enough_to_accept_a_vip_handover() {
     let mut bench = Bench::standby();
     bench.serve(3, 10, |is_stale| is_stale.then_some(OWN));
     bench.step(Event::HandedOver(1));
@@ -137,7 +137,7 @@ fn new_leader_takes_vip_even_if_every_third_read_from_a_slow_store_fails() {
 /// The store may have served the first read immediately, and the second one just before its
 /// response arrived.
 #[test]
-fn wait_restarts_if_gap_between_reads_is_long_enough_to_hide_a_restore() {
+fn takeover_delay_restarts_after_a_long_gap_between_store_reads() {
     for (took, holds) in [(2400, true), (2600, false)] {
         let mut bench = Bench::new(Source::Key);
         bench.run(4000, Some(OWN), patroni_answer(200, true));
@@ -154,7 +154,7 @@ fn wait_restarts_if_gap_between_reads_is_long_enough_to_hide_a_restore() {
 }
 
 #[test]
-fn host_takes_vip_only_on_a_store_read_sent_after_the_takeover_delay_ended() {
+fn host_rereads_leader_key_after_takeover_delay_before_adding_vip() {
     for broken in [None, Some(Rule::WaitEndsWithLaterConfirmation)] {
         let params = FollowerParams {
             source: Source::Key,

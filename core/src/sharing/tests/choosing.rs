@@ -48,7 +48,7 @@ impl Process {
 }
 
 #[test]
-fn flapping_group_does_not_multiply_sessions() {
+fn session_count_stays_small_when_one_group_keeps_switching_sessions() {
     let mut process = Process::start();
     for other in 1..GROUPS {
         process.change(0);
@@ -76,7 +76,7 @@ fn session_count_stays_bounded_while_groups_switch_sessions() {
 /// Some groups move more often than others, which first spreads the groups over many small
 /// sessions.
 #[test]
-fn groups_spread_over_many_sessions_converge_on_a_few_as_they_change_sessions() {
+fn many_small_sessions_are_consolidated_into_a_few_over_time() {
     let mut process = Process::start();
     for moved in (1..10).map(|tenths| tenths * GROUPS / 10) {
         (0..moved).rev().for_each(|group| process.change(group));

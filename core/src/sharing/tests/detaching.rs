@@ -31,13 +31,13 @@ fn session_is_destroyed_once_if_both_groups_leave_together() {
 }
 
 #[test]
-fn disabling_isolation_between_groups_lets_one_group_destroy_their_shared_session() {
+fn injected_bug_lets_one_group_destroy_a_session_that_others_use() {
     let mut bench = Bench::sharing(&[A, B], "s1").breaking(Rule::OneGroupEndsNoOther);
     bench.by_request(A, destroy("s1"), Ok(Answer::Done));
 }
 
 #[test]
-fn disabling_detach_confirmation_lets_group_leave_shared_session_without_telling_store() {
+fn injected_bug_makes_group_leave_shared_session_without_updating_store() {
     let mut bench = Bench::sharing(&[A, B], "s1").breaking(Rule::DetachIsConfirmed);
     assert_eq!(bench.at_once(A, destroy("s1")), Ok(Answer::Done));
 }
@@ -45,7 +45,7 @@ fn disabling_detach_confirmation_lets_group_leave_shared_session_without_telling
 /// Each case is an earlier change, its result, and whether that result lets the group leave the
 /// shared session without a further request.
 #[test]
-fn leaving_shared_session_needs_no_store_request_after_lock_was_cleanly_released() {
+fn session_cleanup_needs_no_store_request_after_successful_lock_release() {
     let successor = || crate::election::call::Successor {
         session: id("t1"),
         value: "other".to_owned(),
@@ -93,7 +93,7 @@ fn leaving_shared_session_needs_no_store_request_after_lock_was_cleanly_released
 }
 
 #[test]
-fn leaving_shared_session_needs_a_store_request_if_lock_release_was_cancelled() {
+fn session_cleanup_contacts_store_if_lock_release_was_cancelled() {
     let mut bench = Bench::sharing(&[A, B], "s1");
     let ticket = bench.submit(A, release("s1"));
     let batch = bench.only();
@@ -103,7 +103,7 @@ fn leaving_shared_session_needs_a_store_request_if_lock_release_was_cancelled() 
 }
 
 #[test]
-fn detach_is_tried_three_times_if_key_keeps_changing() {
+fn removing_group_from_shared_session_fails_after_three_write_conflicts() {
     let mut bench = Bench::sharing(&[A, B], "s1");
     let ticket = bench.submit(A, destroy("s1"));
     for index in 1..=3 {
@@ -163,7 +163,7 @@ fn asking_twice_to_leave_shared_session_sends_the_store_requests_only_once() {
 }
 
 #[test]
-fn group_retries_leaving_shared_session_without_deregistering_if_permission_is_denied() {
+fn session_cleanup_is_retried_without_deregistration_after_permission_error() {
     let mut bench = Bench::sharing(&[A, B], "s1");
     let ticket = bench.submit(A, destroy("s1"));
     for registered in [true, false] {
@@ -207,7 +207,7 @@ fn stopped_group_leaves_the_session_that_it_shares_with_other_groups() {
 }
 
 #[test]
-fn failed_attempt_to_leave_shared_session_is_retried_after_group_has_stopped() {
+fn failed_session_cleanup_is_retried_even_after_group_has_stopped() {
     let mut bench = Bench::sharing(&[A, B], "s1");
     bench.submit(A, destroy("s1"));
     let batch = bench.only();
@@ -219,7 +219,7 @@ fn failed_attempt_to_leave_shared_session_is_retried_after_group_has_stopped() {
 }
 
 #[test]
-fn unshared_session_of_ended_group_is_left_to_expire() {
+fn session_is_left_to_expire_when_its_only_user_exits() {
     let mut bench = Bench::sharing(&[A], "s1");
     bench.sharing.depart(A);
     assert_eq!(bench.sent(), []);
@@ -230,7 +230,7 @@ fn unshared_session_of_ended_group_is_left_to_expire() {
 /// The store may apply a request so late that a session which the group has left holds the group's
 /// lock or candidate entry again.
 #[test]
-fn group_removes_its_keys_from_its_former_session_again_if_a_late_write_put_them_back() {
+fn group_releases_keys_that_a_delayed_write_locked_with_its_old_session() {
     let held = || lock(Some("s1"), 8);
     let mut bench = Bench::sharing(&[A, B], "s1");
     bench.leaves(A, "s1", MISSING);
@@ -265,7 +265,7 @@ fn group_removes_its_keys_from_its_former_session_again_if_a_late_write_put_them
 }
 
 #[test]
-fn newly_started_group_frees_its_lock_if_another_local_groups_session_holds_it() {
+fn new_group_releases_its_lock_if_held_by_another_local_group() {
     let held = || lock(Some("s1"), 8);
     let mut bench = Bench::sharing(&[A], "s1");
     bench.enter(B, ONE, &PreviousSession::Nothing);
@@ -359,7 +359,7 @@ fn memory_stays_bounded_while_groups_start_and_end() {
 }
 
 #[test]
-fn leaving_shared_session_needs_no_store_request_once_deregistered_and_lock_is_seen_free() {
+fn session_cleanup_needs_no_store_request_if_group_holds_no_keys() {
     let done = |change| (Call::Change(change), Ok(Answer::Done));
     let withdraw = || done(Change::UnregisterCandidate(id("s")));
     let free = || (Call::Read, shown(LockState::Released { index: 7 }));
@@ -394,7 +394,7 @@ fn leaving_shared_session_needs_no_store_request_once_deregistered_and_lock_is_s
 }
 
 #[test]
-fn leaving_shared_session_needs_a_store_request_if_lock_was_not_read_after_deregistering() {
+fn session_cleanup_does_not_trust_a_lock_read_sent_before_deregistration() {
     let mut bench = Bench::sharing(&[A, B], "s");
     bench.submit(A, Call::Read);
     let read = bench.only();
@@ -407,7 +407,7 @@ fn leaving_shared_session_needs_a_store_request_if_lock_was_not_read_after_dereg
 }
 
 #[test]
-fn leaving_shared_session_bumps_lock_index_only_to_invalidate_a_possibly_pending_acquire() {
+fn session_cleanup_bumps_lock_index_only_if_an_acquire_may_be_in_flight() {
     let bumps = |mut bench: Bench| {
         let read = bench.only();
         bench.done(&read, vec![shown(LockState::Released { index: 7 })]);

@@ -28,7 +28,7 @@ fn new_group_joins_newest_of_several_shared_sessions() {
 }
 
 #[test]
-fn group_never_gets_back_session_it_has_left() {
+fn group_never_reuses_a_session_that_it_stopped_using() {
     let mut bench = Bench::sharing(&[A, B], "s1");
     bench.leaves(A, "s1", MISSING);
     bench.by_request(A, create(), created("s2"));
@@ -63,7 +63,7 @@ fn restarted_group_never_gets_its_previous_session() {
 }
 
 #[test]
-fn session_of_previous_process_is_reused_only_by_groups_that_had_it() {
+fn newly_added_group_does_not_reuse_session_from_before_restart() {
     let adoptable = PreviousSession::Adoptable {
         name: "old".to_owned(),
         session: id("s0"),
@@ -107,7 +107,7 @@ fn leftover_session_is_not_destroyed_if_another_group_adopts_it() {
 }
 
 #[test]
-fn group_stopped_right_after_startup_still_leaves_session_of_previous_process() {
+fn group_stopped_right_after_startup_releases_lock_held_by_previous_process() {
     let (name, session) = ("old".to_owned(), id("s0"));
     for before in [
         PreviousSession::Leftover {
@@ -149,7 +149,7 @@ fn session_not_found_in_store_is_removed_from_pool() {
 }
 
 #[test]
-fn existing_session_that_one_group_looked_up_by_name_is_not_given_to_other_groups() {
+fn session_found_by_name_is_not_shared_with_other_groups() {
     let mut bench = Bench::of(&[A, B]);
     let named = Call::FindSession {
         name: "p-0".to_owned(),
@@ -198,7 +198,7 @@ fn session_being_destroyed_is_not_given_to_new_group() {
 }
 
 #[test]
-fn restored_session_that_holds_lock_is_destroyed_again() {
+fn destroyed_session_is_destroyed_again_if_it_reappears_in_the_store() {
     let mut bench = Bench::sharing(&[A], "s1");
     bench.by_request(A, destroy("s1"), Ok(Answer::Done));
     assert_eq!(bench.at_once(A, destroy("s1")), Ok(Answer::Done));
@@ -221,7 +221,7 @@ fn destroyed_session_can_be_destroyed_again_if_snapshot_restore_brings_it_back()
 }
 
 #[test]
-fn daemons_consul_service_is_marked_as_leader_while_host_leads_at_least_one_group() {
+fn consul_service_is_marked_as_leader_while_host_leads_any_group() {
     let register = |leads| Call::RegisterLivenessCheck { leads };
     let done = || Ok(Answer::Done);
     let mut bench = Bench::of(&[A, B]);
@@ -284,7 +284,7 @@ fn liveness_check_is_not_refreshed_again_if_another_group_just_refreshed_it() {
 }
 
 #[test]
-fn session_creation_error_from_failing_check_is_briefly_reused_for_similar_groups() {
+fn session_creation_error_from_failing_health_check_is_cached_briefly() {
     for kind in [FailureKind::CheckMissing, FailureKind::CheckCritical] {
         let mut bench = Bench::default();
         for (group, class) in [(A, ONE), (B, ONE), (C, TWO)] {

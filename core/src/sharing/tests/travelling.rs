@@ -54,7 +54,7 @@ fn number_of_requests_in_flight_is_limited() {
 }
 
 #[test]
-fn queued_reads_are_sent_when_earlier_read_completes() {
+fn reads_beyond_concurrency_limit_are_batched_until_a_slot_is_free() {
     let mut bench = Bench::of(&[A]);
     let mut batches = Vec::new();
     for group in 1..=READS {
@@ -164,7 +164,7 @@ fn batch_holds_at_most_sixty_four_operations() {
 }
 
 #[test]
-fn two_changes_of_one_group_use_separate_transactions() {
+fn two_writes_from_the_same_group_go_into_separate_transactions() {
     let mut bench = Bench::of(&[A, B]);
     bench.submit(A, Call::Change(Change::RegisterCandidate(id("s1"))));
     bench.submit(
@@ -293,7 +293,7 @@ fn duplicate_response_is_ignored() {
 /// Each case has the calls of two groups, and whether they share a request: first within one
 /// session class, then across two classes.
 #[test]
-fn equivalent_calls_from_groups_with_same_session_settings_share_one_request() {
+fn duplicate_store_requests_from_different_groups_are_sent_only_once() {
     let named = |name: &str| Call::FindSession {
         name: name.to_owned(),
         id: None,
@@ -366,7 +366,7 @@ fn equivalent_calls_from_groups_with_same_session_settings_share_one_request() {
 }
 
 #[test]
-fn shared_call_delivers_success_or_failure_to_all_groups() {
+fn result_of_deduplicated_request_is_delivered_to_every_waiting_group() {
     for result in [created("s1"), failed(FailureKind::CheckCritical)] {
         let mut bench = Bench::of(&[A, B, C]);
         let tickets = [A, B, C].map(|group| bench.submit(group, create()));
@@ -401,7 +401,7 @@ fn batch_uses_longest_timeout_of_its_calls() {
 }
 
 #[test]
-fn recent_session_renewal_is_reused_by_other_groups() {
+fn shared_session_is_not_renewed_again_within_one_second() {
     let mut bench = Bench::sharing(&[A, B], "s1");
     bench.by_request(A, renew("s1"), Ok(Answer::Done));
     bench.passes(SECOND - Duration::from_millis(1));
@@ -413,7 +413,7 @@ fn recent_session_renewal_is_reused_by_other_groups() {
 }
 
 #[test]
-fn lock_release_overtakes_queued_writes_of_other_groups_but_not_of_its_own() {
+fn lock_release_jumps_the_write_queue_but_preserves_order_within_its_group() {
     let groups: Vec<_> = (1..=1000).map(LocalGroupId).collect();
     let mut bench = Bench::sharing(&groups, "s");
     for group in groups[1..].iter().rev() {

@@ -57,7 +57,7 @@ fn leftover_vip_is_removed_at_startup() {
 }
 
 #[test]
-fn vip_inherited_from_previous_process_is_left_to_expire_until_lease_is_known() {
+fn restarted_daemon_neither_refreshes_nor_removes_existing_vip_at_first() {
     let mut world = World::new();
     world.desired = DesiredVipState::first(VipTarget::Kept);
     world.ours_until = Some(world.now + ms(2000));
@@ -88,7 +88,7 @@ fn adopted_vip_is_refreshed_in_place_and_announced() {
 }
 
 #[test]
-fn vip_without_kernel_lease_is_permanent_until_daemon_removes_it() {
+fn vip_has_infinite_lifetime_when_kernel_expiry_is_disabled() {
     let mut world = World::new();
     let lease_params = strict().without_kernel_lease();
     let lease = world.hold(lease_params);
@@ -127,7 +127,7 @@ fn each_lease_extension_refreshes_short_vip_lifetime() {
 
 /// With thousands of VIPs, a refresh after every confirmation would keep the kernel busy.
 #[test]
-fn long_vip_lifetime_is_not_refreshed_on_every_lease_extension() {
+fn vip_address_lifetime_is_refreshed_less_often_than_a_long_lease() {
     let mut world = World::new();
     let lease_params = LeaseParams::managed(ms(10_000), ms(10_000));
     world.hold(lease_params);
@@ -143,7 +143,7 @@ fn long_vip_lifetime_is_not_refreshed_on_every_lease_extension() {
 }
 
 #[test]
-fn vip_stays_up_until_lease_ends_if_nftables_can_block_it_at_that_moment() {
+fn vip_stays_up_for_the_whole_lease_if_nftables_enforces_the_deadline() {
     for (lock_delay, lacks_fence) in [(2500, false), (3000, false), (10_000, false), (3000, true)] {
         let mut world = World::new();
         world.lacks_fence = lacks_fence;
@@ -263,7 +263,7 @@ fn repairs_of_repeated_external_vip_changes_are_rate_limited() {
 }
 
 #[test]
-fn vip_refreshed_after_lease_end_is_removed() {
+fn vip_is_removed_if_it_is_still_up_after_lease_expiry() {
     let mut world = World::new();
     let lease = world.hold(strict());
     // The daemon froze between the lease check and the refresh, so the refresh took effect after
@@ -310,7 +310,7 @@ fn disabled_ipv6_is_reported_before_host_leads() {
 }
 
 #[test]
-fn vip_added_by_another_program_disqualifies_host_only_while_it_is_not_leader() {
+fn vip_added_by_another_program_is_an_error_only_on_a_standby() {
     let mut world = World::new();
     world.hold(strict());
     world.foreign = Some(24);
@@ -498,7 +498,7 @@ fn adding_vip_uses_cached_kernel_state_but_removing_it_triggers_a_reread() {
 }
 
 #[test]
-fn failed_add_reveals_that_another_program_has_added_the_vip() {
+fn conflict_is_reported_when_adding_a_vip_that_already_exists() {
     let mut world = World::new();
     world.settle();
     world.foreign = Some(32);
@@ -523,7 +523,7 @@ fn address_added_by_another_program_after_vip_expired_is_not_removed() {
 }
 
 #[test]
-fn address_added_by_another_program_while_host_was_unfit_is_left_alone() {
+fn vip_added_by_another_program_during_retry_backoff_is_not_removed() {
     let mut world = World::new();
     world.hold(LeaseParams::managed(ms(10_000), ms(10_000)));
     world.ours_until = None;
@@ -554,7 +554,7 @@ fn vip_made_permanent_gets_limited_lifetime_again_immediately() {
 }
 
 #[test]
-fn vip_whose_lifetime_another_program_set_to_forever_is_removed_when_lease_nears_expiry() {
+fn daemon_removes_vip_with_infinite_lifetime_shortly_before_lease_expires() {
     let mut world = World::new();
     let lease = world.hold(strict());
     world.advance(lease.last_refresh().since(world.now) + ms(200));
@@ -582,7 +582,7 @@ fn non_leader_removes_vip_whose_lifetime_another_program_set_to_forever() {
 }
 
 #[test]
-fn vip_with_wrong_prefix_or_position_on_interface_is_removed_and_added_again() {
+fn misconfigured_vip_is_repaired_by_removing_and_adding_it_again() {
     let mut world = World::new();
     let lease = world.hold(strict());
     world.steps.clear();
@@ -606,7 +606,7 @@ fn vip_with_wrong_prefix_or_position_on_interface_is_removed_and_added_again() {
 
 /// The rate limit must never leave the VIP removed, however often another program misplaces it.
 #[test]
-fn rate_limit_never_stops_vip_repair_between_removing_and_adding_it_again() {
+fn rate_limit_never_leaves_vip_removed_halfway_through_a_repair() {
     let mut world = World::new();
     world.hold(strict());
     for _ in 0..20 {
@@ -619,7 +619,7 @@ fn rate_limit_never_stops_vip_repair_between_removing_and_adding_it_again() {
 }
 
 #[test]
-fn vip_with_wrong_prefix_or_position_is_left_alone_if_another_program_also_added_it() {
+fn misconfigured_vip_is_not_repaired_if_another_program_also_added_it() {
     let mut world = World::new();
     world.hold(strict());
     world.steps.clear();
@@ -645,7 +645,7 @@ fn vip_is_reported_as_fenced_only_while_fence_exists() {
 }
 
 #[test]
-fn adding_vip_late_in_lease_requires_working_fence() {
+fn vip_is_added_near_lease_expiry_only_if_nftables_can_enforce_the_deadline() {
     for (lease_params, lacks_fence, is_added) in [
         (strict().with_fence(), false, true),
         (strict().with_fence(), true, false),

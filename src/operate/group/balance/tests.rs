@@ -19,7 +19,7 @@ fn host(name: &str, role: HostRole, priority: i32) -> HostView {
 }
 
 #[test]
-fn rebalance_targets_are_fit_candidates_with_equal_or_higher_priority() {
+fn rebalance_never_moves_vip_to_an_unhealthy_or_lower_priority_host() {
     let sick = HostView {
         fit: false,
         ..host("web5", HostRole::Candidate, 9)

@@ -112,7 +112,7 @@ fn each_problem_is_listed_once_with_affected_groups() {
 }
 
 #[test]
-fn summary_counts_only_groups_led_by_this_host_when_store_is_unreachable() {
+fn summary_reports_remote_leaders_as_unknown_during_store_outage() {
     let mut groups = groups();
     for group in &mut groups {
         group.lock = Lock::Unknown;

@@ -36,7 +36,7 @@ fn different_lock_delays_put_group_at_risk_when_configured_explicitly() {
 }
 
 #[test]
-fn group_stays_ready_with_a_note_when_host_lacks_leaders_health_check() {
+fn health_check_missing_on_one_host_is_reported_without_raising_an_alert() {
     let has = |checks: &[&str]| json!({"checks": checks});
     let (port, both) = (has(&["health-port"]), has(&["health-port", "check-id"]));
     let lacking = with([both.clone(), port.clone(), both.clone()]);

@@ -115,7 +115,7 @@ fn status_suggests_running_join_on_unreachable_machine_that_was_never_set_up() {
 }
 
 #[test]
-fn status_does_not_suggest_removing_a_host_that_runs_one_of_the_sites_etcd_servers() {
+fn status_never_suggests_removing_a_host_that_is_an_etcd_member() {
     let (known, unknown) = (Ok(without(&[]).servers.into()), Err(String::new()));
     let facts = |servers| VerdictFacts {
         servers: Some(servers),

@@ -38,7 +38,7 @@ fn slow_server_does_not_count_towards_quorum() {
 }
 
 #[test]
-fn broken_link_puts_three_servers_at_risk_but_not_five() {
+fn one_broken_link_endangers_quorum_in_three_node_but_not_five_node_cluster() {
     let three = verdict(|health| health.disconnected = names("sa sc"));
     assert_only(&three, AtRisk, Kind::StoreQuorum, Some("sb"));
     assert_eq!(
@@ -61,7 +61,7 @@ fn broken_link_puts_three_servers_at_risk_but_not_five() {
 }
 
 #[test]
-fn status_command_reports_slow_server_after_daemon_confirms_it() {
+fn status_command_reports_server_as_slow_only_if_daemon_agrees() {
     let observed = health(|health| {
         (health.slow, health.links_unchecked) = (names("sb sc"), Some("one look".into()))
     });
@@ -231,7 +231,7 @@ fn server_that_answers_cli_slowly_is_reported_as_slow_even_if_daemon_thinks_it_i
 }
 
 #[test]
-fn daemons_port_probes_override_etcds_own_view_of_connectivity_between_its_servers() {
+fn port_probes_take_precedence_over_connectivity_reported_by_etcd() {
     for (from_a, from_c, etcd_reports_down, state, advice) in [
         ("open", "open", true, Ready, ""),
         ("open", "", true, Ready, ""),
@@ -271,7 +271,7 @@ fn daemons_port_probes_override_etcds_own_view_of_connectivity_between_its_serve
 }
 
 #[test]
-fn remedy_for_leaderless_local_server_mentions_neither_doctor_nor_disk() {
+fn advice_for_etcd_member_without_raft_leader_does_not_blame_the_disk() {
     let faults = ServerFaults::of(&health(|health| health.leaderless = names("sc")), None);
     let running = Running {
         own: Some("sc"),
@@ -285,7 +285,7 @@ fn remedy_for_leaderless_local_server_mentions_neither_doctor_nor_disk() {
 }
 
 #[test]
-fn group_is_at_risk_if_two_etcd_servers_report_being_disconnected_despite_open_ports() {
+fn open_ports_do_not_hide_lost_connections_between_etcd_members() {
     let mut site = Site::sound();
     site.set_reported("a", "links", json!({"sb": "open", "sc": "open"}));
     let observed = health(|health| health.disconnected = names("sa sc"));

@@ -24,7 +24,7 @@ fn vip_left_on_non_leader_marks_group_down_even_if_that_host_cannot_lead() {
 }
 
 #[test]
-fn report_of_leftover_vip_expires_for_host_that_cannot_lead() {
+fn old_warning_about_leftover_vip_on_an_inactive_host_is_ignored() {
     assert_eq!(verdict("c", false, 930).state, Ready);
 }
 

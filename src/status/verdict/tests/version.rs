@@ -91,7 +91,7 @@ fn status_is_unaffected_if_peer_reports_supported_or_unparsable_software_version
 }
 
 #[test]
-fn old_version_is_not_reported_for_host_without_a_session() {
+fn offline_host_is_not_reported_as_running_an_outdated_version() {
     for (session, expected) in [(Some("b"), &[B_IS_OLD][..]), (None, &[])] {
         let entry = Entry {
             value: br#"{"priority":0,"lock_delay_ms":3000,"version":"0.7.0"}"#.into(),
@@ -104,7 +104,7 @@ fn old_version_is_not_reported_for_host_without_a_session() {
 }
 
 #[test]
-fn upgraded_daemon_ignores_old_version_in_its_own_stale_store_entry() {
+fn freshly_upgraded_daemon_does_not_report_itself_as_outdated() {
     let mut site = Site::sound();
     site.set_version("b", json!("0.7.0"));
     let with = |daemon| messages(&site.entries(), Some(&daemon));

@@ -154,7 +154,7 @@ async fn call_fails_over_from_dead_endpoint() {
 /// A connection attempt that hangs must use only its share of the call's timeout. The test
 /// simulates one with an unanswered TLS handshake.
 #[tokio::test]
-async fn hanging_connect_uses_only_its_share_of_timeout() {
+async fn hanging_connection_leaves_time_to_try_the_next_endpoint() {
     let swallowing = Server::start(Behavior::Silence);
     let server = Server::start(Behavior::Answer(ABSENT.into()));
     let mut access = access(&[format!("https://{}", swallowing.address), server.url()]);

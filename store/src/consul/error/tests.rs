@@ -158,7 +158,7 @@ fn consul_errors_are_classified_by_status_and_text() {
 }
 
 #[test]
-fn rollback_is_classified_by_most_informative_error() {
+fn failed_transaction_with_several_errors_reports_the_most_specific_one() {
     use FailureKind::{Changed, Denied, Held, LockDelayed, Refused, SessionGone, Unavailable};
     let held = r#"failed to lock key "k", lock is already held"#;
     let index = r#"failed index check for key "k", current modify index 19 != 3"#;
@@ -289,7 +289,7 @@ fn request(operation: Operation, activity: &str) -> Request {
 }
 
 #[test]
-fn failure_cause_is_parsed_only_from_consuls_response_text() {
+fn error_cause_is_parsed_from_consul_response_ignoring_request_description() {
     let long = "x".repeat(2000);
     let missing_long = format!("Missing check '{long}' registration");
     for (body, expected) in [
@@ -330,7 +330,7 @@ fn failure_cause_is_parsed_only_from_consuls_response_text() {
 }
 
 #[test]
-fn summary_of_refused_session_names_the_failing_check() {
+fn session_creation_error_names_the_failing_health_check() {
     for (body, expected) in [
         (
             "rpc error making call: Check 'db' is in critical state",

@@ -189,7 +189,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn group_keeps_its_place_in_refresh_queue_for_limited_time_when_it_retries() {
+    async fn repeated_refresh_request_keeps_its_queue_position_for_a_limited_time() {
         let refresh = Refresh::default();
         assert_eq!(refresh.queue("a"), 1);
         assert!(refresh.begins());

@@ -244,7 +244,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn pause_between_key_listings_grows_with_host_count() {
+    fn consul_is_polled_less_often_as_the_number_of_hosts_grows() {
         let pauses = |kib: usize| {
             [3, 5, 10, 100].map(|hosts| pause_after(kib * 1024, hosts, Duration::ZERO).as_millis())
         };

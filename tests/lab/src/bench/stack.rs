@@ -281,7 +281,7 @@ mod tests {
     }
 
     #[test]
-    fn benchmark_label_and_supported_fault_types_differ_between_consul_and_etcd() {
+    fn consul_and_etcd_benchmarks_have_different_titles_and_support_different_faults() {
         let programs = programs("");
         assert_eq!(Stack::Ours.title(Store::Consul), "ours");
         assert_eq!(Stack::Ours.title(Store::Etcd), "ours-etcd");

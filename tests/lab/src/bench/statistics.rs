@@ -106,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn missing_time_sorts_as_longest() {
+    fn statistics_rank_a_missing_duration_above_all_measured_durations() {
         assert_eq!(
             figures(&[None, Some(2.0), Some(1.0)]),
             [Some(1.0), Some(2.0), None, None]

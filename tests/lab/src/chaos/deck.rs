@@ -139,7 +139,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_fault_and_target_is_drawn_equally_often() {
+    fn random_fault_generator_picks_every_fault_equally_often() {
         let all: Vec<Card> = Kind::ALL.into_iter().flat_map(cards).collect();
         for seed in 0..50 {
             let mut deck = Deck::new(seed);
@@ -172,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn drawn_fault_kinds_are_exactly_those_that_the_store_supports() {
+    fn random_fault_generator_produces_all_supported_fault_kinds_and_no_others() {
         for store in [Store::Consul, Store::Etcd] {
             let mut deck = Deck::new(1).on(store);
             let dealt: Vec<Fault> = (0..200).flat_map(|_| deck.deal()).collect();
@@ -184,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn faults_are_often_drawn_in_pairs_and_pairs_are_compatible() {
+    fn random_fault_generator_often_combines_two_faults_but_never_conflicting_ones() {
         let mut deck = Deck::new(1);
         let rounds: Vec<Vec<Fault>> = (0..400).map(|_| deck.deal()).collect();
         let pairs = rounds.iter().filter(|round| round.len() == 2);

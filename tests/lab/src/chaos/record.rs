@@ -178,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn round_fails_on_outage_of_healthy_leader() {
+    fn chaos_test_fails_if_vip_is_unreachable_while_leader_is_healthy() {
         assert!(!round(0).failed);
         let failed = round(1);
         assert!(failed.failed);
@@ -186,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn record_keeps_fault_targets_and_round_trips_as_json() {
+    fn chaos_test_result_records_whether_each_fault_hit_a_standby() {
         let record = round(5_000);
         let [partition, clock] = &record.faults[..] else {
             panic!("{record:?}")

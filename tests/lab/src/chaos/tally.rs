@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn summary_takes_outage_times_from_single_fault_rounds_where_possible() {
+    fn outage_statistics_prefer_measurements_taken_with_only_one_fault_injected() {
         let rows = tally(&[
             round(&[(Kind::Kill, false)], 10, 0),
             round(&[(Kind::Kill, false), (Kind::Crash, true)], 30, 2),

@@ -239,7 +239,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn etcd_lease_counts_as_session_only_if_it_holds_lock_or_candidate_entry() {
+    fn session_list_contains_only_etcd_leases_attached_to_lock_or_candidate_keys() {
         let key = |key: &str, value: &str, lease: Option<&str>| Key {
             key: key.to_owned(),
             value: Some(value.to_owned()),

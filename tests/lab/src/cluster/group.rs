@@ -120,7 +120,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn numbered_groups_have_unique_vips_and_files() {
+    fn thousand_generated_groups_have_distinct_vips_and_config_file_names() {
         let groups: Vec<Group> = (1..=1000).map(Group::numbered).collect();
         let addresses: BTreeSet<IpAddr> = groups.iter().map(Group::address).collect();
         let files: BTreeSet<&str> = groups.iter().map(Group::file).collect();

@@ -149,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn test_machine_freeze_does_not_excuse_split_brain_or_failure_on_every_retry() {
+    fn failed_test_is_retried_a_limited_number_of_times_and_never_after_split_brain() {
         let failed = Err("it moved\nthe machine stood still for 450 ms".to_owned());
         assert_eq!(
             result_after([failure(Some(450), false)]),

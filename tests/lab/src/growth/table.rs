@@ -45,7 +45,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn table_marks_growing_values() {
+    fn resource_usage_report_flags_memory_that_grows_beyond_its_limit() {
         let judged = |name: &str, late| Judged {
             name: name.to_owned(),
             figures: Some(Figures {

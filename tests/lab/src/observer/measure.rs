@@ -265,7 +265,7 @@ mod tests {
     }
 
     #[test]
-    fn overlap_ignores_crashed_hosts() {
+    fn measured_split_brain_time_excludes_periods_when_one_host_was_crashed() {
         let clock = Clock(Instant::now());
         let tenures = [clock.span("web1", 0, None), clock.span("web2", 50, None)];
         let dead = [clock.span("web1", 40, Some(150))];

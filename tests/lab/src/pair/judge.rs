@@ -212,7 +212,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn leader_may_differ_from_keepalived_after_check_failure_only_if_import_warned_of_weights() {
+    fn comparison_with_keepalived_expects_a_different_leader_only_after_an_import_warning() {
         let rank = |priority| Rank {
             priority,
             state: None,

@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn killed_run_resumes_after_last_complete_line() {
+    fn reopening_results_file_discards_a_partially_written_last_line() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("results");
         // The other lines have no `store` field, like those written by older versions of the lab.
@@ -179,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn unrelated_file_is_rejected_and_not_modified() {
+    fn opening_a_results_file_with_foreign_content_fails_without_modifying_it() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("notes");
         for text in ["notes", "notes\n", "{}\n", "{\"build\":\"1\"}\n"] {

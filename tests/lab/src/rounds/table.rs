@@ -74,7 +74,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn table_marks_faults_only_seen_with_other_faults_and_faults_that_could_not_be_injected() {
+    fn fault_report_marks_combined_faults_with_asterisk_and_lists_skipped_faults() {
         let cost = |times, outage: u64, alone| Cost {
             times,
             longest: Some(Duration::from_millis(outage)),

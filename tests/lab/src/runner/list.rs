@@ -70,7 +70,7 @@ mod tests {
     }
 
     #[test]
-    fn suite_selects_only_tests_named_exactly_in_its_section_of_the_test_list() {
+    fn test_list_file_selects_tests_by_exact_suite_and_test_name() {
         let list = "# Why.\n[netlink/tests/netns]\none_more\n\n[tests/netns]\r\n# Why.\ntwo \n\none\n[tests/etcd]\nother\n";
         assert_eq!(selected(list, "tests/netns").unwrap(), ["one", "two"]);
         assert_eq!(selected(list, "netlink/tests/netns").unwrap(), ["one_more"]);
@@ -78,7 +78,7 @@ mod tests {
     }
 
     #[test]
-    fn test_list_error_names_every_listed_test_that_cannot_be_run() {
+    fn all_unrunnable_tests_in_a_list_file_are_reported_together() {
         let problems = selected("[suite]\none\non\nheavy\nlacking\n", "suite").unwrap_err();
         let expected = [
             "on: no test has this name; correct the list",

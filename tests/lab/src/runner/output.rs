@@ -72,7 +72,7 @@ mod tests {
     }
 
     #[test]
-    fn no_failure_message_is_extracted_from_output_without_failure_report() {
+    fn output_parser_returns_none_unless_the_named_test_reported_a_failure() {
         for printed in [
             "",
             "\nrunning 1 test\n",

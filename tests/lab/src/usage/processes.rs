@@ -113,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn usage_includes_own_process_group() {
+    fn memory_and_thread_counts_are_nonzero_for_the_current_process_group() {
         let group = nix::unistd::getpgrp().as_raw().cast_unsigned();
         let usage = usage(&[group]).unwrap();
         assert!(usage.processes >= 1 && usage.threads >= 1);

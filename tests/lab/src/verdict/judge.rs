@@ -173,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn measured_outage_must_not_exceed_the_failover_time_that_any_host_predicted() {
+    fn check_fails_if_outage_lasts_longer_than_the_shortest_predicted_failover_time() {
         let promised =
             predicted_time(&[5000, 900].map(|time| says("ready", Some(time), None))).unwrap();
         for (outage, is_served, is_kept) in

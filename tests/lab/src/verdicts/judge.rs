@@ -247,7 +247,7 @@ mod tests {
     }
 
     #[test]
-    fn round_fails_if_outage_exceeds_time_predicted_by_any_ready_status() {
+    fn trial_fails_if_outage_lasts_longer_than_the_predicted_failover_time() {
         assert_eq!(broken(&record(&["at-risk", "ready"], 26_000..28_000)), "");
         assert_eq!(
             broken(&record(&["at-risk", "ready"], 26_000..28_001)),
@@ -257,7 +257,7 @@ mod tests {
     }
 
     #[test]
-    fn outage_that_ended_before_a_failover_time_was_predicted_does_not_violate_the_prediction() {
+    fn failover_time_prediction_is_not_checked_against_earlier_outages() {
         assert_eq!(broken(&record(&["ready"], 1000..9000)), "");
         assert_eq!(
             broken(&record(&["ready"], 24_000..28_000)),
@@ -266,7 +266,7 @@ mod tests {
     }
 
     #[test]
-    fn ready_or_at_risk_status_is_flagged_as_wrong_during_long_outage() {
+    fn status_is_judged_wrong_if_it_denies_a_long_ongoing_outage() {
         for (state, asked, mistake) in [
             ("ready", 12_000, "denied outage of 12 s"),
             ("at-risk", 12_000, "denied outage of 12 s"),
@@ -289,7 +289,7 @@ mod tests {
     }
 
     #[test]
-    fn status_other_than_ready_on_healthy_site_is_a_false_alarm_until_power_is_cut() {
+    fn status_warning_before_any_fault_is_injected_counts_as_false_alarm() {
         let mut sound = record(&["ready"], 26_000..27_000);
         sound.is_sound = true;
         sound.late.push(says("at-risk", 28_000));
@@ -299,14 +299,14 @@ mod tests {
     }
 
     #[test]
-    fn split_brain_fails_round_regardless_of_verdicts() {
+    fn split_brain_fails_the_trial_even_if_status_reported_down() {
         let mut double = record(&["down"], 0..1);
         double.overlap = Duration::from_micros(1);
         assert_eq!(broken(&double), "two running hosts had the VIP for 1 ms");
     }
 
     #[test]
-    fn unparsable_verdict_fails_round() {
+    fn trial_fails_if_output_of_status_command_is_malformed() {
         let mut vague = record(&["ready"], 0..1);
         vague.forecasts[0].reading.verdict = read_check(Some(0), "READY: soon");
         assert_eq!(broken(&vague), "ready without a time");

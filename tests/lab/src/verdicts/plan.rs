@@ -221,7 +221,7 @@ mod tests {
     }
 
     #[test]
-    fn plans_cover_every_defect_and_layout() {
+    fn generated_scenarios_cover_every_kind_of_fault_and_every_cluster_layout() {
         let count =
             |name: fn(&Plan) -> String| BTreeSet::from_iter(plans(1).iter().map(name)).len();
         assert_eq!(
@@ -232,7 +232,7 @@ mod tests {
     }
 
     #[test]
-    fn test_plans_usually_power_off_the_running_host_whose_loss_does_most_harm() {
+    fn most_generated_scenarios_power_off_the_most_critical_host() {
         let plans = plans(1);
         assert!(
             plans

@@ -47,7 +47,7 @@ fn invariant_check_fails_when_two_hosts_have_the_vip() {
 }
 
 #[test]
-fn checker_fails_if_host_keeps_vip_longer_than_lock_delay_after_confirming_its_lock() {
+fn keeping_vip_after_lease_expiry_is_reported_as_invariant_violation() {
     let invariants = confirmed([3 * SECOND; 2]);
     let hosts = [up(10 * SECOND), off()];
     let check = |now| invariants.check(now, &hosts, CountedViolations::All);
@@ -57,7 +57,7 @@ fn checker_fails_if_host_keeps_vip_longer_than_lock_delay_after_confirming_its_l
 }
 
 #[test]
-fn checker_allows_dead_daemons_vip_to_linger_only_if_configured_lock_delay_is_short() {
+fn vip_left_by_dead_daemon_is_tolerated_only_with_a_short_lock_delay() {
     let dead = Seen {
         running_since: None,
         ..up(10 * SECOND)
@@ -102,7 +102,7 @@ fn checker_rejects_split_brain_caused_by_store_expiring_dead_daemons_session_too
 }
 
 #[test]
-fn checker_allows_split_brain_if_key_deletion_left_new_leader_unaware_of_longer_lock_delay() {
+fn split_brain_is_tolerated_if_deleted_lock_key_hid_the_previous_lock_delay() {
     let mut invariants = confirmed([10 * SECOND, 3 * SECOND]);
     let younger = |told| Seen {
         known_lock_delay: told,
@@ -125,7 +125,7 @@ fn checker_allows_split_brain_if_key_deletion_left_new_leader_unaware_of_longer_
 }
 
 #[test]
-fn invariant_check_tolerates_split_brain_after_undetectable_restore() {
+fn split_brain_is_tolerated_if_hosts_cannot_detect_a_restore_from_backup() {
     let (restored, early, late) = (11 * SECOND, 10 * SECOND, 12 * SECOND);
     let check = |shows, gets: &dyn Fn(&mut Restored)| {
         let mut invariants = confirmed([3 * SECOND; 2]);
@@ -164,7 +164,7 @@ fn invariant_check_tolerates_split_brain_after_undetectable_restore() {
 }
 
 #[test]
-fn checker_allows_split_brain_if_store_data_loss_left_new_leader_unaware_of_old_leader() {
+fn split_brain_is_tolerated_if_data_loss_erased_all_trace_of_the_old_leader() {
     let lost = 11 * SECOND;
     let check = |now, knew| {
         let mut invariants = confirmed([3 * SECOND; 2]);
@@ -189,7 +189,7 @@ fn checker_allows_split_brain_if_store_data_loss_left_new_leader_unaware_of_old_
 }
 
 #[test]
-fn checker_allows_split_brain_right_after_store_reuses_an_index_or_voter_list_is_deleted() {
+fn split_brain_is_tolerated_after_store_index_reuse_or_deletion_of_voter_list() {
     let check = |happen: fn(&mut Invariants, Duration), at: u32, now: u32| {
         let mut invariants = confirmed([3 * SECOND; 2]);
         happen(&mut invariants, at * SECOND);
@@ -209,7 +209,7 @@ fn checker_allows_split_brain_right_after_store_reuses_an_index_or_voter_list_is
 }
 
 #[test]
-fn invariant_check_tolerates_split_brain_until_voter_notices_deleted_voter_list() {
+fn split_brain_is_tolerated_only_until_standby_notices_that_store_key_was_deleted() {
     let check = |added: u32, read: u32| {
         let mut invariants = confirmed([3 * SECOND; 2]);
         invariants.list_deleted(11 * SECOND);
@@ -228,7 +228,7 @@ fn invariant_check_tolerates_split_brain_until_voter_notices_deleted_voter_list(
 }
 
 #[test]
-fn invariant_check_tolerates_split_brain_briefly_after_nftables_rules_are_removed() {
+fn split_brain_caused_by_deleted_nftables_rules_is_tolerated_until_vip_expires() {
     let invariants = confirmed([SECOND; 2]);
     let end = 11 * SECOND;
     let check = |now, unfenced_since| {

@@ -49,7 +49,7 @@ fn answers(kernel: &Kernel, at: u64) -> bool {
 }
 
 #[test]
-fn simulated_kernel_rejects_duplicate_add_and_recreates_expired_vip_on_refresh() {
+fn simulated_kernel_models_adding_refreshing_and_expiry_of_an_ip_address() {
     let mut kernel = Kernel::default();
     let first = take(&mut kernel, 0, ADD).unwrap().unwrap();
     assert!((ms(980)..=ms(2_300)).contains(&first.at));
@@ -85,7 +85,7 @@ fn vip_with_expired_lease_is_reachable_as_long_as_nftables_rules_are_missing() {
 }
 
 #[test]
-fn missing_nftables_rules_are_harmless_if_kernel_removes_vip_before_lease_ends() {
+fn vip_that_expires_before_the_lease_does_not_count_as_unprotected_without_nftables() {
     let mut kernel = leased(0);
     take(&mut kernel, 0, ADD).unwrap();
     kernel.fence.remove();

@@ -106,7 +106,7 @@ fn restore_clears_running_lock_delays() {
 }
 
 #[test]
-fn data_loss_resets_store_index_and_restore_raises_it_above_the_snapshots_index() {
+fn simulated_store_is_emptied_by_data_loss_and_repopulated_by_snapshot_restore() {
     let (mut store, snapshot) = (held(D), held(D));
     store.apply(SECOND, &Command::LoseData).unwrap();
     assert_eq!(store, Store::new());
@@ -117,7 +117,7 @@ fn data_loss_resets_store_index_and_restore_raises_it_above_the_snapshots_index(
 }
 
 #[test]
-fn overlapping_lock_delays_end_when_earlier_one_ends() {
+fn simulated_consul_does_not_extend_a_lock_delay_that_is_already_running() {
     let mut store = held(D);
     // This acquire was admitted before the first holder died, so it is not refused.
     assert_eq!(store.admit(SECOND, &lock("b")), Ok(()));
@@ -169,7 +169,7 @@ fn session_expires_between_one_and_two_ttls() {
 }
 
 #[test]
-fn lagging_server_still_renews_session_that_an_up_to_date_server_has_destroyed() {
+fn simulated_consul_models_lagging_server_that_renews_an_already_destroyed_session() {
     let behind = held(D);
     let mut ahead = behind.clone();
     ahead.apply(SECOND, &destroy("a")).unwrap();
@@ -180,7 +180,7 @@ fn lagging_server_still_renews_session_that_an_up_to_date_server_has_destroyed()
 }
 
 #[test]
-fn prefix_index_is_index_of_last_change_under_prefix() {
+fn modify_index_of_a_key_prefix_ignores_changes_outside_that_prefix() {
     let put = |key: &str| {
         Command::Put(Write {
             key: key.to_owned(),

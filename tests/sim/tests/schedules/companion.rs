@@ -27,7 +27,7 @@ fn planned_handover_never_happens_while_old_leader_still_has_vip() {
 }
 
 #[test]
-fn simulation_finds_violation_when_a_vip_manager_safety_rule_is_disabled() {
+fn simulation_detects_bugs_injected_into_the_integration_with_vip_manager() {
     let expected = [Violation::MovedWithVip(0), Violation::Unsettled];
     for store in STORES {
         for (rule, expected) in rules::election::COMPANION.into_iter().zip(expected) {

@@ -12,7 +12,7 @@ use vip_sim::trace::Trace;
 use vip_sim::world::RunOptions;
 
 #[test]
-fn random_schedules_exercise_all_election_inputs_except_three() {
+fn random_simulations_cover_all_state_machine_inputs_that_lack_a_dedicated_test() {
     let several = RunOptions {
         has_several_groups: true,
         ..RunOptions::default()
@@ -24,7 +24,7 @@ fn random_schedules_exercise_all_election_inputs_except_three() {
         .copied()
         .filter(|input| !tally.has_given(*input));
     // Other tests cover these inputs: the module `companion` the first,
-    // `standby_resigns_as_voter_before_shutdown_if_leader_relies_on_it_to_keep_the_vip` the second, and the next test the third.
+    // `standby_withdraws_from_extending_the_leader_lease_before_it_shuts_down` the second, and the next test the third.
     let expected = [Given::Looked, Given::Withdraw, Given::AddressLost];
     assert_eq!(Vec::from_iter(missing), expected);
 }
@@ -52,7 +52,7 @@ fn assert_adapted_stay_right(store: StoreKind, adapt: impl Fn(&mut Schedule) -> 
 }
 
 #[test]
-fn invariants_hold_when_host_temporarily_has_no_ip_address_for_heartbeats_after_a_freeze() {
+fn invariants_hold_when_a_host_temporarily_loses_its_own_ip_address() {
     for store in [StoreKind::Consul, StoreKind::Etcd] {
         let tally = assert_adapted_stay_right(store, |schedule| {
             let duration = Duration::from_millis(500 << (schedule.seed % 6));

@@ -108,7 +108,7 @@ fn assert_stays_right(schedule: &Schedule) -> Vec<Tally> {
 
 /// A voter withdraws only with several groups and a short lease, and no random schedule has both.
 #[test]
-fn standby_resigns_as_voter_before_shutdown_if_leader_relies_on_it_to_keep_the_vip() {
+fn standby_withdraws_from_extending_the_leader_lease_before_it_shuts_down() {
     let stop = |whom| Fault::Stop { whom };
     let (whom, record) = (Target::Leader, Record::Kept);
     let faults = [

@@ -75,31 +75,31 @@ fn assert_address_lost_without(rule: KernelRule) {
 }
 
 #[test]
-fn busy_kernel_causes_split_brain_when_all_safeguards_are_disabled() {
+fn simulation_detects_split_brain_if_all_safeguards_against_slow_netlink_calls_are_disabled() {
     assert_two_holders_without(KernelRule::EveryKernelRule);
 }
 
 #[test]
-fn split_brain_occurs_if_fence_is_lifted_before_vip_is_removed() {
+fn simulation_detects_split_brain_if_firewall_unblocks_vip_before_its_removal() {
     assert_two_holders_without(KernelRule::MuteUntilGone);
 }
 
 #[test]
-fn split_brain_occurs_if_fence_is_used_only_for_short_leases() {
+fn simulation_detects_split_brain_if_long_leases_are_not_enforced_by_nftables() {
     assert_two_holders_without(KernelRule::FenceAtEveryLockDelay);
 }
 
 #[test]
-fn healthy_leader_loses_vip_if_fence_renewal_depends_on_blocked_vip_task() {
+fn simulation_detects_vip_loss_if_nftables_updates_wait_for_slow_address_changes() {
     assert_address_lost_without(KernelRule::FenceFollowsOrders);
 }
 
 #[test]
-fn simulation_detects_vip_loss_when_vip_task_is_made_to_act_on_outdated_instructions() {
+fn simulation_detects_vip_loss_if_daemon_applies_outdated_desired_state() {
     assert_address_lost_without(KernelRule::NewestOrder);
 }
 
 #[test]
-fn disabled_watchdog_causes_outage_if_leader_cannot_add_vip() {
+fn simulation_detects_outage_if_timeout_for_adding_the_vip_is_disabled() {
     assert!(shows(electors(KernelRule::Watchdog), "nobody answers"));
 }

@@ -62,7 +62,7 @@ fn random_schedules_cause_no_split_brain() {
 }
 
 #[test]
-fn no_split_brain_occurs_when_locks_are_prefetched_at_startup() {
+fn reading_lock_state_early_during_startup_causes_no_split_brain() {
     let options = world::RunOptions {
         looks_ahead: true,
         ..one(None)

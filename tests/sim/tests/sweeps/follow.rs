@@ -60,7 +60,7 @@ fn simulation_finds_violation_when_any_patroni_mode_safety_rule_is_disabled() {
         .is_empty()
     };
     // Other rules mask this one in the simulation, so the core's unit test
-    // `lease_taken_over_from_old_leader_starts_at_last_store_read_before_asking_for_it` covers it instead.
+    // `late_handover_reply_does_not_lengthen_the_new_leaders_lease` covers it instead.
     let rules = rules::follower::ALL
         .into_iter()
         .filter(|rule| *rule != Rule::HandoverCountsFromEarlierConfirmation);

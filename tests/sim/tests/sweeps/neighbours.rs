@@ -65,7 +65,7 @@ pub(crate) fn is_noticed(
 }
 
 #[test]
-fn invariants_hold_with_dead_links_address_conflicts_and_preemption() {
+fn simulated_link_failures_and_ip_conflicts_violate_no_safety_invariant() {
     for store in STORES {
         let options = RunOptions {
             store,
@@ -86,7 +86,7 @@ fn invariants_hold_with_dead_links_address_conflicts_and_preemption() {
 }
 
 #[test]
-fn simulation_finds_violation_when_any_probe_or_preemption_rule_is_disabled() {
+fn simulation_detects_bugs_injected_into_network_probing_and_leader_preemption() {
     for store in STORES {
         for (rule, kind) in NOTICED_AS {
             assert!(

@@ -65,7 +65,7 @@ fn reboot_that_breaks_store_quorum_causes_no_outage_or_split_brain() {
 }
 
 #[test]
-fn simulation_finds_violation_when_any_quorum_warning_rule_is_disabled() {
+fn simulation_detects_bugs_injected_into_the_handling_of_imminent_quorum_loss() {
     for mut options in on_both_stores() {
         for (rule, kind) in NOTICED_AS {
             options.broken = Some(rule);
@@ -79,7 +79,7 @@ fn simulation_finds_violation_when_any_quorum_warning_rule_is_disabled() {
 }
 
 #[test]
-fn reboot_causes_split_brain_if_non_voters_skip_their_long_wait() {
+fn simulation_detects_split_brain_during_reboot_if_takeover_timing_rules_are_disabled() {
     for mut options in on_both_stores() {
         options.counted_violations = CountedViolations::Overlap;
         for rule in [Rule::UnlistedWaitsLonger, Rule::LeaseWithinUnlistedWait] {

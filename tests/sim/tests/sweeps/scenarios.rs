@@ -64,7 +64,7 @@ fn seeds() -> impl Iterator<Item = u64> {
 }
 
 #[test]
-fn documented_scenarios_occur_and_violate_no_invariant() {
+fn simulation_covers_the_scenarios_from_the_manual_without_violating_an_invariant() {
     for store in STORES {
         let options = RunOptions {
             store,
@@ -81,7 +81,7 @@ fn documented_scenarios_occur_and_violate_no_invariant() {
 }
 
 #[test]
-fn disabling_each_election_rule_under_test_makes_simulation_report_the_expected_violation() {
+fn simulation_reports_the_expected_violation_for_each_injected_election_bug() {
     for store in STORES {
         let of_election = NOTICED_AS.map(|(rule, kind)| (RunOptions::breaking(rule), kind));
         let hides_copy = RunOptions {

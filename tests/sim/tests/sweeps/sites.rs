@@ -49,7 +49,7 @@ fn vip_change_never_takes_address_used_by_another_server() {
 }
 
 #[test]
-fn simulation_detects_ip_conflict_if_leader_does_not_clear_store_record_of_removed_vip() {
+fn simulation_detects_ip_conflict_if_removed_vip_stays_registered_in_the_store() {
     for store in STORES {
         let (rule, kind) = (
             ModelRule::RecordIsTakenBack,

@@ -39,7 +39,7 @@ fn leader_is_stable_if_store_responds_within_one_second() {
 }
 
 #[test]
-fn simulation_finds_no_stable_leader_if_slow_store_responses_are_discarded() {
+fn simulation_detects_unstable_leadership_if_daemon_is_made_to_ignore_slow_responses() {
     for store in STORES {
         let options = RunOptions {
             store,

@@ -176,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn order_to_remove_vip_is_not_overridden_by_order_to_keep_it() {
+    fn pending_vip_removal_is_not_cancelled_by_request_to_keep_vip() {
         let mut vip = Vip::new(Some(DesiredVipState::first(VipTarget::Kept)));
         vip.set_target(VipTarget::Absent);
         vip.set_target(VipTarget::Kept);

@@ -238,7 +238,7 @@ mod tests {
     }
 
     #[test]
-    fn long_gap_between_probes_restarts_wait_before_first_election() {
+    fn time_without_probes_does_not_count_as_evidence_that_vip_is_unused() {
         let mut wait = FirstLeader::default();
         probe(&mut wait, 0, None);
         probe(&mut wait, 60_000, None);

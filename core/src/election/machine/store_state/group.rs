@@ -338,7 +338,7 @@ mod tests {
     }
 
     #[test]
-    fn each_host_has_first_turn_at_the_lock_in_an_equal_share_of_groups() {
+    fn tie_break_between_hosts_spreads_leadership_evenly_across_groups() {
         let mut first: BTreeMap<&str, u32> = BTreeMap::new();
         for group in 0..3_000 {
             let hosts = ["db1", "db2", "db3"];

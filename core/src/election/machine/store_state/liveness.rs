@@ -148,7 +148,7 @@ mod tests {
     use crate::election::machine::tests::fixtures::*;
 
     #[test]
-    fn liveness_check_is_refreshed_only_after_daemon_shows_sign_of_life() {
+    fn stalled_daemon_does_not_refresh_its_liveness_check() {
         let (mut liveness, mut outbox) =
             (Liveness::default(), Outbox::new(&default_lease_params()));
         let ttl = Some(Duration::from_secs(2));

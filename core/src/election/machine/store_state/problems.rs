@@ -169,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn denied_feature_stays_in_status_until_next_session_begins() {
+    fn status_reports_permission_error_until_next_store_session() {
         let mut problems = StoreProblems::default();
         problems.disable_if_refused(Feature::Voters, &Err(failure(FailureKind::Unavailable)));
         assert!(problems.allows(Feature::Voters));

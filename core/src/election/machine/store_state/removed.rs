@@ -87,7 +87,7 @@ mod tests {
     use crate::election::machine::tests::fixtures::*;
 
     #[test]
-    fn host_cannot_lead_when_all_its_vips_have_tombstones() {
+    fn host_cannot_lead_if_all_its_vips_are_marked_as_removed() {
         let (removed, other) = (OCCUPANT.address, IpAddr::from([192, 0, 2, 11]));
         let mut read = group_read(Vec::new());
         read.reports

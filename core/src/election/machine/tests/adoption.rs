@@ -27,7 +27,7 @@ fn restarted_leader_reuses_its_session_and_leads_once_a_read_shows_its_lock() {
 }
 
 #[test]
-fn vip_is_removed_if_adopted_session_lacks_lock() {
+fn restarted_daemon_removes_vip_if_it_no_longer_holds_the_lock() {
     for answer in [held(9, "theirs"), missing(9), abandoned(9), released(9)] {
         let mut bench = Bench::after(LeaseParams::managed(D, T), adoptable());
         bench.on();
@@ -55,7 +55,7 @@ fn previous_session_is_left_alone_if_it_is_missing_or_does_not_match() {
 }
 
 #[test]
-fn restarted_daemon_removes_leftover_vip_unless_kernel_would_expire_it_in_time() {
+fn restarted_daemon_removes_leftover_vip_that_could_outlast_the_lock_delay() {
     for lease_params in [
         LeaseParams::managed(ms(1000), T),
         LeaseParams::managed(D, T).without_kernel_lease(),

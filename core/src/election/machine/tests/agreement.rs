@@ -100,7 +100,7 @@ fn host_with_mismatched_vip_config_acquires_lock_once_no_other_candidate_is_left
 }
 
 #[test]
-fn standby_with_mismatched_vip_config_frees_dead_leaders_lock_instead_of_taking_it() {
+fn misconfigured_standby_frees_dead_leaders_lock_for_other_hosts() {
     let mut bench = after(None, &[], left(9, "web2", Some(NUMBER)));
     let mut read = group(10, &[("web3", &[9])]);
     read.voters = listing(7, NUMBER, &[("web2", 2), ("web1", 1)], D).voters;

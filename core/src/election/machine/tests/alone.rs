@@ -78,7 +78,7 @@ impl Site {
 }
 
 #[test]
-fn leader_warned_of_quorum_loss_keeps_vip_without_store_for_limited_time() {
+fn lone_leader_keeps_vip_for_limited_time_during_planned_store_outage() {
     let mut site = Site::alone();
     assert_eq!(site.listed(), ["web1"]);
     assert!(site.bench.has_request(Kind::DropSwitchover));
@@ -89,7 +89,7 @@ fn leader_warned_of_quorum_loss_keeps_vip_without_store_for_limited_time() {
 }
 
 #[test]
-fn leader_without_peers_loses_vip_in_an_unannounced_store_outage() {
+fn lone_leader_loses_vip_during_unplanned_store_outage() {
     let mut site = Site::with_support();
     site.run(ms(4_000), &[]);
     assert_eq!(site.list, None);
@@ -98,7 +98,7 @@ fn leader_without_peers_loses_vip_in_an_unannounced_store_outage() {
 }
 
 #[test]
-fn leader_cannot_rely_on_itself_as_sole_voter_until_store_accepts_that_list() {
+fn leader_cannot_extend_its_lease_alone_until_store_has_recorded_that_mode() {
     let mut site = Site::with_support();
     site.run(ms(4_000), &[]);
     site.warn();
@@ -109,7 +109,7 @@ fn leader_cannot_rely_on_itself_as_sole_voter_until_store_accepts_that_list() {
 }
 
 #[test]
-fn leader_deletes_warning_of_store_quorum_loss_once_it_has_adjusted_its_voter_list() {
+fn leader_acknowledges_store_outage_announcement_by_deleting_it() {
     let mut site = Site::with_support();
     site.warn();
     site.run(ms(1_000), &[2]);
@@ -129,7 +129,7 @@ fn leader_ends_preparation_for_store_outage_if_announced_quorum_loss_does_not_ha
 }
 
 #[test]
-fn leader_stops_extending_its_own_lease_once_it_tries_to_add_another_voter() {
+fn lone_leader_stops_extending_its_own_lease_once_a_peer_returns() {
     let mut site = Site::alone();
     (0..20).for_each(|_| site.confirm(&[2]));
     assert_eq!(written(&site.bench).unwrap().1, ["web1", "web2"]);
@@ -138,7 +138,7 @@ fn leader_stops_extending_its_own_lease_once_it_tries_to_add_another_voter() {
 }
 
 #[test]
-fn healthy_leader_warned_of_store_quorum_loss_keeps_leading_after_its_session_ends() {
+fn lone_leader_survives_session_expiry_during_planned_store_outage() {
     let Site {
         mut bench,
         index,
@@ -154,7 +154,7 @@ fn healthy_leader_warned_of_store_quorum_loss_keeps_leading_after_its_session_en
 }
 
 #[test]
-fn deletion_of_quorum_warning_is_retried_after_timeout() {
+fn leader_retries_failed_deletion_of_store_outage_announcement() {
     let mut site = Site::alone();
     site.bench
         .answer(Kind::DropSwitchover, Err(failure(FailureKind::Unavailable)));

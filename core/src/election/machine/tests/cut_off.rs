@@ -17,7 +17,7 @@ fn leader(candidates: Vec<Candidate>) -> Bench {
 }
 
 #[test]
-fn leader_does_not_probe_neighbours_while_standby_replies_or_no_standby_exists() {
+fn leader_does_not_check_its_connectivity_while_a_standby_answers_heartbeats() {
     let (mut heard, mut alone) = (leader(all()), leader(vec![ours()]));
     for _ in 0..20 {
         heard.step(vouches(3, heard.now));
@@ -28,7 +28,7 @@ fn leader_does_not_probe_neighbours_while_standby_replies_or_no_standby_exists()
 }
 
 #[test]
-fn partitioned_leader_keeps_leading_and_deletes_its_candidate_entry() {
+fn leader_cut_off_from_lan_keeps_leading_but_withdraws_from_future_elections() {
     for (found, is_cut_off) in [
         (Neighbours::NoReplies, true),
         (Neighbours::Alone, true),
@@ -115,7 +115,7 @@ fn connected_standby_deposes_partitioned_leader_that_sent_no_heartbeats() {
 }
 
 #[test]
-fn standby_evicts_leader_that_sends_heartbeats_but_answers_no_probe_of_host_or_vip() {
+fn standby_evicts_unreachable_leader_even_if_its_heartbeats_still_arrive() {
     let mut bench = standby(true);
     assert!(!deposes(&mut bench, true, Neighbours::Others));
     let (leader, found) = (
@@ -132,7 +132,7 @@ fn standby_evicts_leader_that_sends_heartbeats_but_answers_no_probe_of_host_or_v
 }
 
 #[test]
-fn leader_without_session_does_not_busy_loop_after_late_neighbour_probe_result() {
+fn connectivity_result_arriving_after_session_loss_causes_no_busy_loop() {
     let mut bench = leader(all());
     confirmed_for(&mut bench, 5_200);
     bench.answer(Kind::RenewSession, Err(failure(FailureKind::SessionGone)));
@@ -157,7 +157,7 @@ fn deposed_leader_probes_its_neighbours() {
 }
 
 #[test]
-fn partitioned_host_deletes_its_candidate_entry_even_if_writing_it_timed_out() {
+fn isolated_host_deregisters_even_if_its_registration_seemed_to_fail() {
     let mut bench = Bench::with(vouching(), Vec::new());
     bench.answer(
         Kind::RegisterCandidate,

@@ -40,7 +40,7 @@ pub(super) fn fenced(bench: &mut Bench) {
 }
 
 #[test]
-fn short_lock_delay_is_published_only_after_nftables_enforces_the_short_lease() {
+fn leader_waits_for_nftables_update_before_announcing_shorter_lock_delay() {
     let (mut bench, _) = vouched_by(lease_params(), VoterKind::Prompt);
     silence(&mut bench, ms(1_200), &[2, 3]);
     assert_eq!(bench.lease().params().lock_delay(), DIRECT_LOCK_DELAY);
@@ -74,14 +74,14 @@ fn leader_does_not_enable_fast_takeover_until_nftables_enforces_the_shorter_leas
 }
 
 #[test]
-fn lock_delay_stays_long_without_nftables_fence() {
+fn leader_does_not_shorten_lock_delay_without_nftables() {
     let (mut bench, _) = vouched_by(LeaseParams::managed(D, T), VoterKind::Prompt);
     silence(&mut bench, ms(1_200), &[2, 3]);
     assert_eq!(bench.lease().params().lock_delay(), D);
 }
 
 #[test]
-fn status_reports_voter_that_replies_seldom() {
+fn status_reports_that_a_peer_answers_heartbeats_too_rarely() {
     let (mut bench, number) = vouched_by(lease_params(), VoterKind::Sparse);
     assert_eq!(seen(&bench), (D, Some(LongLeaseReason::SparseVoter)));
     calm(&mut bench, number, ms(500), &[2, 3]);
@@ -143,7 +143,7 @@ pub(super) fn direct_leader() -> (Bench, ListNumber) {
 }
 
 #[test]
-fn reading_the_lock_does_not_extend_lease_while_fast_takeover_is_enabled() {
+fn store_reads_do_not_extend_leaders_lease_in_fast_takeover_mode() {
     let (mut bench, number) = direct_leader();
     let end = bench.lease().end();
     while bench.now < end.before(ms(20)) {
@@ -176,7 +176,7 @@ fn leader_switches_to_long_lease_when_one_voter_stops_replying() {
 }
 
 #[test]
-fn leader_rewrites_voter_list_whenever_host_stops_replying() {
+fn leader_updates_stored_peer_list_each_time_a_peer_stops_answering_heartbeats() {
     let (mut bench, _) = direct_leader();
     silence(&mut bench, ms(400), &[2]);
     let (long, _) = written(&bench).unwrap();
@@ -188,7 +188,7 @@ fn leader_rewrites_voter_list_whenever_host_stops_replying() {
 }
 
 #[test]
-fn status_names_candidate_that_does_not_reply() {
+fn status_lists_hosts_that_do_not_answer_heartbeats() {
     let (mut bench, number) = vouched_by(LeaseParams::managed(D, T), VoterKind::Prompt);
     bench.step(Event::Moved(voter(1).contact));
     for expected in [&[][..], &["web3"]] {
@@ -198,7 +198,7 @@ fn status_names_candidate_that_does_not_reply() {
 }
 
 #[test]
-fn leader_needs_a_successful_write_to_lead_again_after_short_lease_expires() {
+fn leader_whose_lease_expired_cannot_resume_by_merely_reading_the_lock() {
     let (mut bench, number) = direct_leader();
     bench.advance(bench.lease().left(bench.now));
     for request in [Kind::Read, Kind::SetVoters] {
@@ -225,7 +225,7 @@ fn leader_needs_a_successful_write_to_lead_again_after_short_lease_expires() {
 /// The store might still apply a voter list whose write got no response, until the lock's index
 /// changes.
 #[test]
-fn leader_writes_new_voter_list_to_supersede_an_outdated_one_whose_write_timed_out() {
+fn leader_overwrites_outdated_peer_list_that_store_might_still_apply() {
     let (mut bench, number) = announcing();
     bench.answer(Kind::SetVoters, Err(failure(FailureKind::Unavailable)));
     calm(&mut bench, number, ms(500), &[2]);
@@ -236,7 +236,7 @@ fn leader_writes_new_voter_list_to_supersede_an_outdated_one_whose_write_timed_o
 }
 
 #[test]
-fn leader_rereads_lock_immediately_after_writing_its_first_voter_list() {
+fn leader_rereads_lock_immediately_after_storing_list_of_voting_peers() {
     let mut bench = leading_with_voters(LeaseParams::managed(D, T));
     bench.advance(ms(350));
     for host in [2, 3] {
@@ -250,7 +250,7 @@ fn leader_rereads_lock_immediately_after_writing_its_first_voter_list() {
 }
 
 #[test]
-fn new_leader_enables_fast_takeover_without_waiting_on_a_timer() {
+fn new_leader_enables_fast_takeover_as_soon_as_it_can() {
     let mut bench = leading_with_voters(lease_params());
     let since = bench.now;
     bench.step(vouches(2, bench.now));
@@ -263,7 +263,7 @@ fn new_leader_enables_fast_takeover_without_waiting_on_a_timer() {
 }
 
 #[test]
-fn leader_enables_fast_takeover_right_after_adding_a_second_voter_to_its_initial_list() {
+fn peer_that_replies_late_does_not_delay_enabling_fast_takeover() {
     let mut bench = leading_with_voters(lease_params());
     silence(&mut bench, ms(400), &[2]);
     bench.answer_read(held(8, "ours"));
@@ -277,7 +277,7 @@ fn leader_enables_fast_takeover_right_after_adding_a_second_voter_to_its_initial
 }
 
 #[test]
-fn failed_write_that_enables_fast_takeover_is_not_retried_immediately() {
+fn leader_backs_off_after_failing_to_enable_fast_takeover() {
     let (mut bench, number) = announcing();
     bench.answer(Kind::SetVoters, Err(failure(FailureKind::Unavailable)));
     calm(&mut bench, number, ms(300), &[2, 3]);
@@ -288,7 +288,7 @@ fn failed_write_that_enables_fast_takeover_is_not_retried_immediately() {
 /// A voter list with the short lock-delay may be active even though the response to its write was
 /// lost.
 #[test]
-fn leader_keeps_shorter_lease_while_unsure_whether_it_has_enabled_fast_takeover() {
+fn leader_assumes_fast_takeover_is_on_if_request_to_enable_it_times_out() {
     let (mut bench, number) = announcing();
     bench.answer(Kind::SetVoters, Err(failure(FailureKind::Unavailable)));
     // A candidate with vouching turned off appears, so the leader no longer wants any voter list.
@@ -302,7 +302,7 @@ fn leader_keeps_shorter_lease_while_unsure_whether_it_has_enabled_fast_takeover(
 }
 
 #[test]
-fn fenced_vip_lifetime_ends_shortly_after_lease() {
+fn kernel_expires_vip_shortly_after_leaders_lease_ends() {
     use crate::election::lease::{KERNEL_LATENESS, muted_lifetime};
     for left in (0..2_500).map(ms) {
         let lifetime = Duration::from_secs(muted_lifetime(left));
@@ -342,7 +342,7 @@ fn switchover_waits_until_target_replies_to_heartbeats() {
 }
 
 #[test]
-fn leader_with_slow_store_disables_fast_takeover_as_soon_as_all_peers_stop_replying() {
+fn slow_store_does_not_delay_leaders_reaction_to_losing_all_peers() {
     let (mut bench, _) = direct_leader();
     bench
         .machine
@@ -354,7 +354,7 @@ fn leader_with_slow_store_disables_fast_takeover_as_soon_as_all_peers_stop_reply
 }
 
 #[test]
-fn silent_standby_is_not_presumed_dead_if_leader_is_stepping_down_or_session_ttl_has_passed() {
+fn leader_that_is_stepping_down_does_not_presume_silent_standby_dead() {
     for (health, time) in [(Health::Stale, ms(700)), (Health::Good, T + ms(200))] {
         let (bench, _) = vouched_by(LeaseParams::managed(D, T), VoterKind::Prompt);
         let mut core = bench.machine.core;

@@ -60,7 +60,7 @@ fn drained_standby_gives_other_standbys_time_to_take_dead_leaders_lock_first() {
 /// Other groups may share the leader's session and be close to their own fast takeovers. Ending the
 /// session would restart their waits.
 #[test]
-fn standby_does_not_destroy_leaders_session_when_voter_list_disappears() {
+fn standby_does_not_evict_leader_right_after_fast_takeover_is_disabled() {
     let mut bench = voter(true);
     for step in 0..80 {
         bench.advance(ms(10));
@@ -77,7 +77,7 @@ fn standby_does_not_destroy_leaders_session_when_voter_list_disappears() {
 }
 
 #[test]
-fn standby_does_not_destroy_leaders_session_while_its_takeover_is_in_flight() {
+fn standby_does_not_destroy_leaders_session_while_taking_over_the_lock() {
     let mut bench = voter(true);
     while !bench.has_request(Kind::TakeOver) {
         bench.advance(ms(10));
@@ -103,12 +103,12 @@ fn standby_status_names_leader_whose_heartbeats_are_missing() {
 }
 
 #[test]
-fn standby_does_not_take_held_lock_while_fast_takeover_is_disabled() {
+fn standby_does_not_seize_lock_from_leader_unless_fast_takeover_is_enabled() {
     assert_eq!(takes_over_after(&mut voter(false), 7), None);
 }
 
 #[test]
-fn write_by_leader_restarts_takeover_wait() {
+fn standby_restarts_failover_timer_when_leader_updates_the_lock_key() {
     let mut bench = voter(true);
     bench.advance(ms(500));
     assert_eq!(takes_over_after(&mut bench, 8), Some(870));

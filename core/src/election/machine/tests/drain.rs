@@ -126,7 +126,7 @@ fn host_rechecks_whether_it_is_drained_after_creating_new_session() {
 }
 
 #[test]
-fn host_acquires_lock_anyway_after_failing_three_times_to_read_drain_state() {
+fn host_acquires_lock_after_three_failed_attempts_to_check_whether_it_is_drained() {
     let mut bench = before_first_read();
     for tries in 1..=3 {
         assert!(!bench.has_request(Kind::Acquire), "before try {tries}");

@@ -74,7 +74,7 @@ fn first_election_waits_until_vip_probes_go_unanswered_for_one_failover_time() {
 }
 
 #[test]
-fn delay_of_first_election_is_measured_from_completion_of_first_vip_probe() {
+fn wait_for_vip_to_prove_unused_starts_only_after_first_probe_completes() {
     let mut bench = first();
     assert!(bench.probe.is_some());
     bench.advance(T);
@@ -83,7 +83,7 @@ fn delay_of_first_election_is_measured_from_completion_of_first_vip_probe() {
 }
 
 #[test]
-fn first_election_is_delayed_longer_if_another_machine_has_used_the_vip_for_longer() {
+fn first_election_backs_off_while_another_machine_keeps_answering_for_vip() {
     for (answers, silent) in [(1, 24), (61, 84), (1_001, 624)] {
         let mut bench = first();
         assert!(!acquires_within(&mut bench, answers * 1_000, true));
@@ -115,7 +115,7 @@ fn store_outage_does_not_count_towards_wait_before_first_election() {
 }
 
 #[test]
-fn store_outage_restarts_the_unused_vip_check_that_precedes_first_election() {
+fn store_outage_restarts_countdown_to_first_election() {
     let mut bench = first();
     assert!(!acquires_within(&mut bench, 5_000, false));
     bench.answer(Kind::RenewSession, Err(failure(FailureKind::Unavailable)));
@@ -126,7 +126,7 @@ fn store_outage_restarts_the_unused_vip_check_that_precedes_first_election() {
 }
 
 #[test]
-fn first_election_is_delayed_longer_if_store_denies_registering_the_liveness_check() {
+fn host_without_liveness_check_probes_vip_longer_before_first_election() {
     let mut params = params(LeaseParams::managed(D, T));
     (params.options.probes, params.options.liveness_ttl) = (true, Some(D));
     let mut bench = Bench::of(params);
@@ -150,7 +150,7 @@ fn first_election_is_delayed_longer_if_store_denies_registering_the_liveness_che
 }
 
 #[test]
-fn probe_is_skipped_if_key_has_had_a_leader() {
+fn check_that_vip_is_unused_is_skipped_after_the_first_election() {
     let mut deleted = seeing(held(4, "theirs"));
     deleted.answer(Kind::Watch, Ok(Answer::Lock(left(5, VACANT, None))));
     deleted.answer_read(left(5, VACANT, None));
@@ -180,7 +180,7 @@ fn with_keepalived(to: Option<&str>) -> Bench {
 }
 
 #[test]
-fn switchover_target_can_finish_probing_for_conflicts_while_local_keepalived_has_vip() {
+fn host_prepared_for_switchover_acquires_lock_as_soon_as_keepalived_drops_vip() {
     for (to, millis, answers, is_prepared) in [
         (Some("web1"), 25_000, false, true),
         (Some("web1"), 23_000, false, false),
@@ -271,7 +271,7 @@ fn first_leader_that_took_vip_without_waiting_steps_down_on_early_address_confli
 }
 
 #[test]
-fn first_leader_repeats_initial_wait_after_stepping_down_for_address_conflict() {
+fn leader_that_steps_down_for_address_conflict_must_recheck_that_vip_is_unused() {
     let mut bench = retracting();
     bench.answer(Kind::MarkAbandoned, Err(failure(FailureKind::Changed)));
     bench.answer_read(held(8, "ours"));
@@ -289,7 +289,7 @@ fn first_leader_repeats_initial_wait_after_stepping_down_for_address_conflict() 
 }
 
 #[test]
-fn host_that_stepped_down_over_address_conflict_stays_out_until_the_conflict_ends() {
+fn former_leader_does_not_reacquire_lock_until_address_conflict_ends() {
     let mut bench = retracting();
     bench.answer(Kind::MarkAbandoned, Err(failure(FailureKind::Changed)));
     bench.answer_read(released(9));
@@ -299,7 +299,7 @@ fn host_that_stepped_down_over_address_conflict_stays_out_until_the_conflict_end
 }
 
 #[test]
-fn switchover_request_is_deleted_if_another_machine_takes_the_vip() {
+fn address_conflict_cancels_pending_switchover() {
     let mut bench = prepared();
     bench.off();
     assert!(!acquires_within(&mut bench, 10, true));
@@ -309,7 +309,7 @@ fn switchover_request_is_deleted_if_another_machine_takes_the_vip() {
 }
 
 #[test]
-fn cancelled_switchover_does_not_shorten_wait_before_first_election() {
+fn target_of_cancelled_switchover_must_recheck_that_vip_is_unused() {
     let mut bench = prepared();
     bench.answer_group(7, vec![], None);
     bench.off();
@@ -317,7 +317,7 @@ fn cancelled_switchover_does_not_shorten_wait_before_first_election() {
 }
 
 #[test]
-fn standby_probes_vip_again_before_leading_if_switchover_target_marks_lock_vacant() {
+fn standby_rechecks_that_vip_is_unused_if_first_leader_backs_out() {
     for (named, waits) in [("web2", true), ("web3", false)] {
         let mut bench = with_keepalived(Some(named));
         bench.answer(Kind::Watch, Ok(Answer::Lock(held(7, "theirs"))));
@@ -329,7 +329,7 @@ fn standby_probes_vip_again_before_leading_if_switchover_target_marks_lock_vacan
 }
 
 #[test]
-fn standby_does_not_take_vip_from_unknown_machine_if_group_was_only_briefly_led() {
+fn standby_of_newly_created_group_does_not_take_vip_from_foreign_machine() {
     for (seconds, heeds) in [(1, true), (700, false)] {
         let mut bench = with_keepalived(Some("web2"));
         bench.machine.core.params.options.probes_before_adding = true;

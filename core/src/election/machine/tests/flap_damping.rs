@@ -109,7 +109,7 @@ fn stuck(lease_params: LeaseParams) -> Bench {
 }
 
 #[test]
-fn host_stays_without_store_session_while_it_cannot_remove_a_vip_blocked_by_nftables() {
+fn former_leader_creates_no_new_session_until_its_vip_is_removed() {
     let mut bench = stuck(LeaseParams::managed(D, T).with_fence());
     bench.answer(Kind::DestroySession, Ok(Answer::Done));
     bench.advance(T);
@@ -119,7 +119,7 @@ fn host_stays_without_store_session_while_it_cannot_remove_a_vip_blocked_by_nfta
 }
 
 #[test]
-fn shutdown_does_not_wait_for_fenced_vip_that_cannot_be_removed() {
+fn shutdown_does_not_wait_for_removal_of_vip_that_nftables_blocks() {
     let mut bench = stuck(LeaseParams::managed(D, T).with_fence());
     bench.answer(Kind::DestroySession, Ok(Answer::Done));
     bench.step(Event::Stop);
@@ -127,7 +127,7 @@ fn shutdown_does_not_wait_for_fenced_vip_that_cannot_be_removed() {
 }
 
 #[test]
-fn host_keeps_its_session_while_unfenced_vip_cannot_be_removed() {
+fn former_leader_keeps_its_session_while_stuck_vip_may_still_answer() {
     let mut bench = stuck(LeaseParams::managed(D, T));
     bench.advance(T);
     assert!(!bench.has_request(Kind::DestroySession));

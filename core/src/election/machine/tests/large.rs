@@ -88,7 +88,7 @@ fn leader_keeps_its_candidate_entry_while_waiting_for_its_turn_to_hand_over() {
 }
 
 #[test]
-fn concurrency_permit_is_held_until_successor_acknowledges_handover() {
+fn handover_counts_against_concurrency_limit_until_successor_acknowledges_it() {
     let mut bench = handed_over();
     receive_handover(&mut bench, "of web2", "of web2");
     bench.advance(ms(100));
@@ -106,7 +106,7 @@ fn unacknowledged_handover_notification_is_sent_three_times() {
 }
 
 #[test]
-fn successor_acknowledges_handover_once_after_adding_vip() {
+fn new_leader_sends_one_handover_acknowledgement_after_adding_vip() {
     let mut bench = standby(others());
     receive_handover(&mut bench, "of a stranger", "ours");
     assert!(!bench.has_request(Kind::Read));
@@ -120,7 +120,7 @@ fn successor_acknowledges_handover_once_after_adding_vip() {
 }
 
 #[test]
-fn standby_deregisters_on_shutdown_after_getting_concurrency_permit_or_timing_out() {
+fn standby_deregistration_on_shutdown_is_subject_to_concurrency_limit() {
     for has_permit in [true, false] {
         let mut bench = registered(standby(others()));
         bench.step(Event::Stop);

@@ -26,7 +26,7 @@ fn until_written(bench: &mut Bench, read: &LockRead, hosts: &[u8]) -> ListNumber
 }
 
 #[test]
-fn stale_read_does_not_undo_shortening_of_lease_for_fast_takeover() {
+fn stale_read_does_not_make_leader_revert_to_longer_lock_delay() {
     let lock_delay = |broken| {
         let mut bench = leading_with_voters(lease_params());
         bench.break_rule(broken);
@@ -52,7 +52,7 @@ fn stale_read_does_not_undo_shortening_of_lease_for_fast_takeover() {
 }
 
 #[test]
-fn leader_stores_a_voter_list_without_fast_takeover_before_one_that_enables_it() {
+fn leader_must_store_its_peer_list_before_enabling_fast_takeover() {
     let second_try = |broken| {
         let mut bench = leading_with_voters(lease_params());
         bench.break_rule(broken);
@@ -70,7 +70,7 @@ fn leader_stores_a_voter_list_without_fast_takeover_before_one_that_enables_it()
 }
 
 #[test]
-fn lease_duration_stays_shortened_for_fast_takeover_when_leader_reacquires_lock() {
+fn leader_keeps_its_reduced_lock_delay_after_reacquiring_the_lock() {
     let (mut bench, _) = vouched_by(lease_params(), VoterKind::Prompt);
     silence(&mut bench, ms(200), &[2, 3]);
     fenced(&mut bench);

@@ -65,7 +65,7 @@ fn after_confirmation(lease_params: LeaseParams) -> (Bench, Timestamp) {
 }
 
 #[test]
-fn lock_delay_starts_when_daemon_first_sees_abandoned_lock_during_startup() {
+fn time_spent_starting_up_counts_towards_lock_delay() {
     let (mut bench, answered) = after_confirmation(LeaseParams::managed(D, T));
     assert!(!bench.has_request(Kind::Read), "it need not look again");
     let left = (answered + D).since(bench.now);
@@ -89,7 +89,7 @@ fn standby_waits_full_lock_delay_if_lock_has_changed_since_daemon_startup() {
 }
 
 #[test]
-fn unhealthy_host_reports_no_lock_delay_wait() {
+fn status_of_unhealthy_host_omits_lock_delay_countdown() {
     let mut bench = Bench::standby(LeaseParams::managed(D, T));
     bench.answer_read(abandoned(6));
     assert!(reported_lock_delay(&bench).is_some());

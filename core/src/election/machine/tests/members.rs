@@ -77,7 +77,7 @@ fn standby_without_session_still_frees_dead_leaders_lock_for_other_hosts() {
 }
 
 #[test]
-fn former_leader_frees_abandoned_lock_only_after_removing_its_vip() {
+fn former_leader_frees_lock_for_others_only_after_removing_its_vip() {
     let (mut bench, list) = with_support();
     end_session(&mut bench, list);
     bench.lose(Kind::Read);
@@ -95,7 +95,7 @@ fn former_leader_frees_abandoned_lock_only_after_removing_its_vip() {
 }
 
 #[test]
-fn takeover_deadline_is_unchanged_when_standby_gets_a_new_session() {
+fn standby_does_not_restart_failover_timer_when_its_session_is_replaced() {
     let mut bench = after_a_loss(&WITHOUT_US);
     let wait = Some(LockDelay::Unlisted(bench.now + UNLISTED_WAIT));
     assert_eq!(bench.machine.status().lock_delay, wait);
@@ -140,7 +140,7 @@ fn host_made_voter_just_before_leader_died_waits_only_one_lock_delay() {
 }
 
 #[test]
-fn clone_of_a_voter_does_not_get_the_voters_short_takeover_wait() {
+fn cloned_host_does_not_inherit_original_hosts_right_to_take_over_early() {
     for (at, broken, expects_request) in [
         (1, None, true),
         (9, None, false),
@@ -195,7 +195,7 @@ fn host_registers_as_plain_member_while_it_is_unfit_to_lead() {
 /// web3 is listed too, although it runs the store's raft leader. web2 has no session, and so may be
 /// unable to free the lock for web3.
 #[test]
-fn host_that_was_never_eligible_to_lead_can_be_added_to_voter_list() {
+fn host_that_cannot_lead_can_still_help_extend_leaders_lease() {
     let mut bench = Bench::leading(vouching(), vec![ours()]);
     show(
         &mut bench,
@@ -216,7 +216,7 @@ fn host_that_was_never_eligible_to_lead_can_be_added_to_voter_list() {
 }
 
 #[test]
-fn leader_deletes_member_entry_after_ten_minutes_without_reply() {
+fn leader_deregisters_peer_that_ignores_heartbeats_for_ten_minutes() {
     let (mut bench, list) = with_support();
     show(&mut bench, 9, all(), vec![member("web4", 4)]);
     let deletes = [590, 20].map(|seconds| {
@@ -232,7 +232,7 @@ fn leader_deletes_member_entry_after_ten_minutes_without_reply() {
 }
 
 #[test]
-fn renamed_voter_is_listed_under_new_name() {
+fn leader_updates_stored_peer_list_when_a_peer_is_renamed() {
     let next_list = |broken| {
         let (mut bench, _) = with_support();
         bench.break_rule(broken);
@@ -252,7 +252,7 @@ fn renamed_voter_is_listed_under_new_name() {
 /// clone would match the listed name and machine ID too, although only the original host has
 /// vouched.
 #[test]
-fn host_does_not_count_itself_as_voter_if_list_lacks_its_ip_address() {
+fn standby_listed_without_its_ip_address_may_not_take_over_early() {
     let mut bench = standby_at(1);
     let mut read = listing(7, NUMBER, &WITH_US, D);
     for host in &mut read.voters.as_mut().unwrap().voters.hosts {
@@ -265,7 +265,7 @@ fn host_does_not_count_itself_as_voter_if_list_lacks_its_ip_address() {
 }
 
 #[test]
-fn heartbeat_replies_stop_extending_leaders_lease_when_its_own_ip_address_changes() {
+fn leader_loses_lease_after_its_host_changes_ip_address() {
     let options = Options {
         first_contact: None,
         ..vouching()
@@ -280,7 +280,7 @@ fn heartbeat_replies_stop_extending_leaders_lease_when_its_own_ip_address_change
 }
 
 #[test]
-fn member_without_session_retries_denied_group_watch() {
+fn unhealthy_host_retries_store_watch_after_permission_error() {
     let mut bench = standby_at(1);
     change_session(&mut bench, Err(failure(FailureKind::CheckCritical)));
     bench.answer(Kind::WatchGroup, Err(failure(FailureKind::Denied)));

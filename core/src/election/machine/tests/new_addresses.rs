@@ -56,7 +56,7 @@ fn time_until_free(bench: &mut Bench) -> Duration {
 }
 
 #[test]
-fn vip_counts_as_new_if_store_records_only_other_vips_for_the_group() {
+fn vip_missing_from_groups_stored_vip_list_is_treated_as_new() {
     for (waits, keys, new) in [
         (true, &[][..], 0),
         (true, &[("held/10.0.0.1", "y"), ("held/10.0.0.2", "y")], 0),
@@ -81,7 +81,7 @@ fn host_whose_vips_are_all_new_cannot_lead_until_probes_show_them_unused() {
 }
 
 #[test]
-fn wait_for_new_vip_restarts_after_probe_reply_or_process_pause() {
+fn conflict_check_for_new_vip_restarts_when_another_machine_answers() {
     let mut bench = host(true, &[("held/10.0.0.9", "y")]);
     time_until_free(&mut bench);
     probe(&mut bench, Some(SERVER));
@@ -103,7 +103,7 @@ fn wait_for_new_vip_restarts_when_interface_loses_carrier() {
 }
 
 #[test]
-fn leader_does_not_clear_store_record_of_unconfigured_vip_a_second_time() {
+fn leader_clears_record_of_obsolete_vip_only_once() {
     let keys = |more: &[(&str, &str)]| {
         let all = [("held/10.0.0.1", "y"), ("held/10.0.0.2", "y")];
         let key = |(name, content): &(&str, &str)| ((*name).into(), content.as_bytes().into());
@@ -137,7 +137,7 @@ fn leader_does_not_clear_store_record_of_unconfigured_vip_a_second_time() {
 }
 
 #[test]
-fn delay_after_address_conflict_is_not_shortened_by_store_update_for_another_vip() {
+fn unrelated_store_update_does_not_shorten_backoff_after_address_conflict() {
     let mut bench = host(true, &[("held/10.0.0.1", "y")]);
     for _ in 0..5 {
         probe(&mut bench, Some(SERVER));
@@ -181,7 +181,7 @@ fn show_group(bench: &mut Bench, index: u64, leader: Option<&[u8]>, records: &[R
 }
 
 #[test]
-fn store_records_take_precedence_over_leaders_config_in_deciding_whether_a_vip_is_new() {
+fn stored_records_and_leaders_config_together_determine_which_vips_are_new() {
     let assert_new = |leader: Option<&[u8]>, records: &[Record], new: &[u8]| {
         let bench = plain_standby(leader, records);
         let found = &bench.machine.new_addresses().all;
@@ -198,14 +198,14 @@ fn store_records_take_precedence_over_leaders_config_in_deciding_whether_a_vip_i
 }
 
 #[test]
-fn existing_vips_are_not_probed_for_conflicts_when_group_starts_recording_vips_in_store() {
+fn existing_vips_are_not_mistaken_for_new_when_first_recorded_in_store() {
     let mut bench = plain_standby(None, &[]);
     show_group(&mut bench, 8, None, &[(1, true)]);
     assert_eq!(bench.new_address_probe, None);
 }
 
 #[test]
-fn new_vip_counts_as_unused_after_one_unanswered_probe_in_single_probe_mode() {
+fn standby_is_ready_to_lead_after_one_unanswered_probe_of_new_vip() {
     let mut bench = plain_standby(Some(&[9]), &[]);
     assert!(bench.machine.status().blocker.is_some());
     assert_eq!(bench.new_address_probe, Some(true));
@@ -256,7 +256,7 @@ fn probe_reply_from_leader_is_no_address_conflict_if_leader_has_the_new_vip_conf
 }
 
 #[test]
-fn probe_replies_from_own_group_do_not_increase_the_delay_before_adding_a_new_vip() {
+fn address_conflict_with_host_of_same_group_does_not_increase_backoff() {
     let needed_after = |count, source| {
         let mut bench = plain_standby(Some(&[1]), &[]);
         for _ in 0..count {
@@ -270,7 +270,7 @@ fn probe_replies_from_own_group_do_not_increase_the_delay_before_adding_a_new_vi
 }
 
 #[test]
-fn recording_one_vip_as_served_does_not_restart_conflict_probing_of_another() {
+fn store_update_for_one_vip_does_not_restart_conflict_check_of_another() {
     let mut bench = plain_standby(Some(&[9]), &[]);
     probe(&mut bench, None);
     show_group(&mut bench, 8, Some(&[9]), &[(1, true)]);

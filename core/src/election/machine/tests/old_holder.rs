@@ -55,7 +55,7 @@ fn takes_after(bench: &mut Bench, lock: &LockRead, is_held: impl Fn(u128) -> boo
 }
 
 #[test]
-fn takeover_is_not_delayed_if_old_leader_answers_probes_only_until_its_lease_ends() {
+fn takeover_is_not_delayed_if_old_leader_releases_vip_on_time() {
     let mut bench = voter();
     assert_eq!(
         takes_after(&mut bench, &guarded(7, "theirs", NUMBER), |at| at < 800),
@@ -78,7 +78,7 @@ fn standby_does_not_take_over_while_previous_leader_still_answers_probes() {
 }
 
 #[test]
-fn probe_reply_delays_takeover_by_full_lock_delay() {
+fn standby_postpones_takeover_while_vip_still_answers_probes() {
     let is_held = |at| at < 2_000 || (2_700..4_000).contains(&at);
     for (rule, expected) in [
         (None, 4_860..5_200),
@@ -105,7 +105,7 @@ fn newly_started_daemon_keeps_probing_vip_while_it_waits_out_lock_delay() {
 }
 
 #[test]
-fn probe_is_restricted_to_group_hosts_only_once_all_of_them_are_known() {
+fn vip_probe_ignores_foreign_machines_only_if_all_group_hosts_are_known() {
     for (watched, value, knows) in [(1, "web2", false), (25, "web2", true), (1, FORCED, true)] {
         let mut bench = probing(Bench::with(options(), others()));
         bench.advance(Duration::from_secs(watched));

@@ -60,7 +60,7 @@ fn standby_stops_monitoring_heartbeats_when_its_group_watch_is_denied() {
 /// A new leader's first heartbeat arrives before Consul shows it as the lock's holder. If that
 /// leader dies at once, no other heartbeat follows.
 #[test]
-fn standby_monitors_new_leader_whose_heartbeat_arrived_before_the_lock_changed() {
+fn standby_notices_new_leader_going_silent_after_one_early_heartbeat() {
     let mut bench = Bench::with(listening(), others());
     bench.step(Event::Received {
         at: bench.now,
@@ -87,7 +87,7 @@ fn standby_monitors_new_leader_whose_heartbeat_arrived_before_the_lock_changed()
 }
 
 #[test]
-fn leader_keeps_sending_heartbeats_when_its_group_watch_is_denied() {
+fn leader_keeps_sending_heartbeats_after_store_denies_access_to_peer_list() {
     let mut bench = Bench::leading(listening(), others());
     bench.answer(Kind::WatchGroup, Err(failure(FailureKind::Denied)));
     bench.sent.clear();
@@ -173,7 +173,7 @@ fn leader_is_deposed_if_other_candidate_also_misses_heartbeats() {
 }
 
 #[test]
-fn standby_without_any_reply_does_not_depose_leader() {
+fn isolated_standby_does_not_evict_leader() {
     let mut bench = in_doubt();
     for _ in 0..20 {
         if bench.has_request(Kind::Read) {
@@ -198,7 +198,7 @@ fn standby_without_any_reply_does_not_depose_leader() {
 }
 
 #[test]
-fn sole_standby_deposes_leader_only_if_neighbour_replies() {
+fn sole_standby_evicts_leader_only_after_confirming_its_own_connectivity() {
     for connected in [true, false] {
         let mut bench = Bench::with(listening(), vec![ours()]);
         bench.step(heartbeat(1));
@@ -235,7 +235,7 @@ fn partitioned_standby_withdraws_candidacy_until_a_neighbour_replies() {
 }
 
 #[test]
-fn standby_without_any_heartbeat_probes_its_neighbours() {
+fn standby_checks_its_own_connectivity_if_no_heartbeat_ever_arrives() {
     let mut bench = Bench::with(listening(), others());
     bench.advance(ms(999));
     assert_eq!(bench.neighbour_probes, 0);
@@ -288,7 +288,7 @@ fn standby_that_reaches_no_neighbour_delays_acquiring_a_released_lock() {
 }
 
 #[test]
-fn reconnected_standby_waits_two_heartbeats_before_deposing() {
+fn reconnected_standby_waits_two_heartbeat_intervals_before_evicting_leader() {
     let mut bench = Bench::with(listening(), vec![ours()]);
     bench.step(heartbeat(1));
     bench.advance(ms(100));
@@ -303,7 +303,7 @@ fn reconnected_standby_waits_two_heartbeats_before_deposing() {
 }
 
 #[test]
-fn neighbour_reply_from_before_heartbeats_stopped_is_ignored() {
+fn standby_does_not_evict_leader_based_on_outdated_connectivity_check() {
     let mut bench = Bench::with(listening(), vec![ours()]);
     bench.step(heartbeat(1));
     let before = bench.now;
@@ -373,7 +373,7 @@ fn standby_does_not_depose_leader_for_heartbeats_missed_after_own_address_change
 }
 
 #[test]
-fn standby_asks_peers_about_silent_leader_again_after_store_outage_before_evicting_it() {
+fn standby_gives_silent_leader_another_chance_after_store_outage() {
     for is_back in [true, false] {
         let mut bench = in_doubt();
         bench.step(answered(&bench, ms(100)));
@@ -397,7 +397,7 @@ fn standby_asks_peers_about_silent_leader_again_after_store_outage_before_evicti
 }
 
 #[test]
-fn standby_does_not_evict_leader_before_first_heartbeat_or_after_being_frozen_itself() {
+fn standby_does_not_mistake_its_own_startup_or_freeze_for_leader_failure() {
     let mut bench = Bench::with(listening(), others());
     bench.advance(Duration::from_secs(60));
     assert!(!bench.has_request(Kind::Depose) && bench.sent.is_empty());
@@ -428,7 +428,7 @@ fn replayed_heartbeat_does_not_keep_leader_alive() {
 }
 
 #[test]
-fn standby_replies_once_when_a_peer_asks_whether_it_still_receives_leaders_heartbeats() {
+fn standby_tells_asking_peer_how_long_ago_leaders_last_heartbeat_arrived() {
     let mut bench = Bench::with(listening(), others());
     bench.step(datagram("of web2", 3, Message::LeaderQuery));
     assert!(bench.sent.is_empty(), "it does not hear it");
@@ -472,7 +472,7 @@ fn standby_does_not_depose_a_leader_again_during_cooldown() {
 }
 
 #[test]
-fn standby_without_store_does_not_depose_leader() {
+fn standby_does_not_evict_leader_while_store_is_unreachable() {
     let mut bench = Bench::with(listening(), others());
     bench.step(heartbeat(1));
     for _ in 0..20 {
@@ -495,7 +495,7 @@ fn standby_without_store_does_not_depose_leader() {
 }
 
 #[test]
-fn heartbeat_timeout_is_long_enough_for_daemon_to_restart_and_for_vip_to_expire() {
+fn heartbeat_timeout_grows_as_lock_delay_shrinks() {
     for (lock_delay, timeout, liveness_ttl) in [
         // The heartbeat timeout is 1 s of VIP lifetime, plus 1.3 s by which the kernel may be late,
         // plus one interval, minus the lock-delay.

@@ -106,7 +106,7 @@ fn switchover_hands_over_as_soon_as_vip_is_gone() {
 }
 
 #[test]
-fn switchover_is_delayed_only_once_by_a_leftover_vip_that_cannot_conflict_with_new_leader() {
+fn switchover_proceeds_after_brief_wait_if_leftover_vip_is_harmless() {
     let mut leader = Leader::switching_over();
     leader.vip = (Some(REMOVAL_TIME), false);
     leader.run(1_900);
@@ -140,7 +140,7 @@ fn drained_leader_retries_handover_until_vip_manager_removes_the_vip() {
 }
 
 #[test]
-fn repeating_a_cancelled_drain_starts_handover_without_backoff() {
+fn cancelling_and_reissuing_drain_retries_handover_immediately() {
     let mut leader = Leader::draining();
     leader.run(3_000);
     leader.bench.answer_drained(101, others(), &[]);
@@ -150,7 +150,7 @@ fn repeating_a_cancelled_drain_starts_handover_without_backoff() {
 }
 
 #[test]
-fn preemption_is_retried_with_backoff_while_vip_manager_keeps_the_vip() {
+fn leader_retries_handover_with_backoff_while_vip_manager_fails_to_remove_vip() {
     let mut leader = Leader::new(Some(ms(4_000)));
     leader.run(90_000);
     assert!(leader.bench.leads());

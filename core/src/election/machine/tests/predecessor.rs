@@ -59,7 +59,7 @@ fn cleanup_of_old_sessions_spares_those_of_other_machines_and_of_the_current_pro
 }
 
 #[test]
-fn host_retries_destroying_its_old_session_while_that_blocks_registering_as_candidate() {
+fn restarted_daemon_retries_destroying_its_previous_session() {
     let mut bench = seeing(entry("web1", contact(1, 0), "old"));
     bench.answer(Kind::DestroySession, Err(failure(FailureKind::Unavailable)));
     bench.answer(Kind::RegisterCandidate, Err(failure(FailureKind::Held)));
@@ -78,7 +78,7 @@ fn host_that_remembers_its_previous_session_does_not_search_for_leftover_session
 }
 
 #[test]
-fn session_with_our_name_is_not_destroyed_if_it_appears_after_startup() {
+fn daemon_does_not_destroy_session_of_newer_daemon_with_same_name() {
     let mut bench = seeing(entry("web2", contact(2, 0), "theirs"));
     bench.advance(ms(20));
     bench.answer_group(7, vec![entry("web1", contact(1, 0), "twin")], None);

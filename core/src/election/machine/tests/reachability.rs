@@ -130,7 +130,7 @@ fn standby_reports_no_vip_reachability_until_it_has_probed_current_leader() {
 }
 
 #[test]
-fn leader_counts_standbys_that_recently_reported_the_vip_as_unreachable() {
+fn leader_status_shows_how_many_standbys_cannot_reach_the_vip() {
     let mut bench = Bench::leading(options(), others());
     assert_eq!(unanswered(&bench), None);
     // With heartbeats turned off, the leader ignores all datagrams.
@@ -207,7 +207,7 @@ fn leader_keeps_vip_if_one_standby_reaches_it_or_handover_is_impossible() {
 /// The next leader must know that the VIP has moved for being unreachable, so that it does not move
 /// the VIP again.
 #[test]
-fn unreachable_vip_moves_to_standby_that_reported_it() {
+fn leader_hands_over_to_standby_that_reports_vip_unreachable() {
     let mut bench = Bench::leading(giving_up(), others());
     receive_report(&mut bench, "of web2", 60);
     confirmed_for(&mut bench, 5_900);
@@ -277,7 +277,7 @@ fn unreachable_vip_does_not_move_again_until_it_was_reachable_for_ten_minutes() 
 }
 
 #[test]
-fn leader_steps_down_if_vip_became_unreachable_when_it_took_over() {
+fn new_leader_steps_down_if_previously_reachable_vip_becomes_unreachable() {
     let mut bench = takes_over(Reachability::Answers, giving_up());
     receive_report(&mut bench, "of web2", 60);
     confirmed_for(&mut bench, 6_100);
@@ -285,7 +285,7 @@ fn leader_steps_down_if_vip_became_unreachable_when_it_took_over() {
 }
 
 #[test]
-fn leader_does_not_step_down_over_unreachable_vip_after_a_daemon_restart() {
+fn restarted_leader_keeps_leading_despite_reports_that_vip_is_unreachable() {
     let mut bench = Bench::of(Params {
         options: giving_up(),
         previous_session: adoptable(),
@@ -305,7 +305,7 @@ fn leader_does_not_step_down_over_unreachable_vip_after_a_daemon_restart() {
 }
 
 #[test]
-fn preferred_host_does_not_preempt_after_vip_was_unreachable() {
+fn vip_does_not_fail_back_after_being_moved_for_unreachability() {
     let preempting = Options {
         preempt_after: Some(ms(1_000)),
         ..giving_up()

@@ -31,7 +31,7 @@ fn restored(bench: &mut Bench, key: LockRead) {
 }
 
 #[test]
-fn standby_waits_full_lock_delay_before_acquiring_abandoned_lock_from_restored_snapshot() {
+fn standby_waits_full_lock_delay_after_snapshot_restore() {
     let mut bench = standby();
     restored(&mut bench, abandoned(6));
     bench.advance(D + ms(9));
@@ -41,7 +41,7 @@ fn standby_waits_full_lock_delay_before_acquiring_abandoned_lock_from_restored_s
 }
 
 #[test]
-fn lock_delay_restarts_when_acquire_is_refused_because_lock_is_held() {
+fn standby_waits_another_lock_delay_after_losing_race_for_lock() {
     let mut bench = Bench::standby(LeaseParams::managed(D, T));
     bench.answer_read(abandoned(6));
     bench.advance(D + ms(10));
@@ -92,7 +92,7 @@ fn standby_waits_maximum_lock_delay_after_restore_if_leaders_delay_is_unknown() 
 /// The acquire checks the lock's index. It succeeds although another host has taken the lock since,
 /// so the store must have been restored in between.
 #[test]
-fn host_waits_before_leading_if_its_acquire_succeeded_only_because_of_a_restore() {
+fn host_delays_leading_if_successful_acquire_implies_store_was_rolled_back() {
     let answers: [fn(&mut Bench); 2] = [
         |bench| bench.answer(Kind::Acquire, Ok(Answer::Done)),
         |bench| {
@@ -161,7 +161,7 @@ fn host_destroys_its_old_session_if_a_snapshot_restore_brings_it_back() {
 /// This process has never used the restored session, but the session's candidate entry identifies
 /// this host.
 #[test]
-fn host_destroys_session_of_its_previous_process_when_restore_revives_it() {
+fn daemon_destroys_its_old_session_restored_from_snapshot() {
     let elsewhere = ours().contact.map(|own| Contact {
         address: ([10, 0, 0, 9], 8547).into(),
         ..own
@@ -209,7 +209,7 @@ fn wait_after_snapshot_restore_ends_once_another_host_has_led() {
 }
 
 #[test]
-fn read_in_flight_during_restore_is_repeated() {
+fn standby_rereads_lock_if_snapshot_is_restored_during_a_read() {
     let mut bench = Bench::standby(LeaseParams::managed(D, T));
     bench.answer_read(held(9, "theirs"));
     bench.answer(Kind::Watch, Ok(Answer::Lock(missing(12))));
@@ -264,7 +264,7 @@ fn restarted() -> Bench {
 }
 
 #[test]
-fn earlier_store_wipe_does_not_delay_acquiring_a_lock_that_was_released_afterwards() {
+fn released_lock_is_acquired_immediately_despite_earlier_store_data_loss() {
     let mut bench = restarted();
     let released = recreated(released(5));
     bench.answer(Kind::Watch, Ok(Answer::Lock(released)));
@@ -274,7 +274,7 @@ fn earlier_store_wipe_does_not_delay_acquiring_a_lock_that_was_released_afterwar
 /// The leader has rewritten an overwritten key, so its voter list no longer guards the lock. The
 /// leader still relies on that list, unless it deletes it.
 #[test]
-fn overwriting_lock_key_and_wiping_store_does_not_let_a_non_voter_take_over_sooner() {
+fn store_data_loss_does_not_shorten_standbys_takeover_delay() {
     for (is_deleted, wait) in [(false, UNLISTED_WAIT), (true, D)] {
         let mut bench = Bench::with(vouching(), all());
         bench.answer(Kind::SessionLockDelay, Ok(Answer::LockDelay(Some(D))));
@@ -327,7 +327,7 @@ fn lock_delay_is_not_repeated_when_store_reuses_indexes_after_snapshot_restore()
 }
 
 #[test]
-fn host_waits_another_lock_delay_if_a_second_snapshot_restore_undoes_the_first() {
+fn second_snapshot_restore_makes_standby_wait_another_lock_delay() {
     let mut bench = counted_again();
     restored(&mut bench, again(released(899)));
     bench.advance(D + ms(9));
@@ -338,7 +338,7 @@ fn host_waits_another_lock_delay_if_a_second_snapshot_restore_undoes_the_first()
 
 /// This host has missed the restore, and the later tenure that has reused the same indexes.
 #[test]
-fn lock_delay_restarts_when_a_different_abandoned_lock_has_the_same_index() {
+fn standby_restarts_lock_delay_if_lock_value_changes_but_index_does_not() {
     let mut bench = Bench::standby(LeaseParams::managed(D, T));
     bench.answer_read(again(abandoned(6)));
     bench.advance(D - ms(100));
@@ -361,7 +361,7 @@ fn lock_delay_restarts_when_a_different_abandoned_lock_has_the_same_index() {
 
 /// Deleting a key manually uncovers an older key of this host, whose index is slightly higher.
 #[test]
-fn lock_delay_after_snapshot_restore_still_applies_if_an_older_key_makes_host_the_holder() {
+fn host_that_gets_lock_through_manual_key_deletion_still_waits_lock_delay() {
     let mut bench = Bench::standby(LeaseParams::managed(D, T));
     bench.answer_read(again(held(20, "theirs")));
     bench.answer(Kind::SessionLockDelay, Ok(Answer::LockDelay(Some(D))));
@@ -381,7 +381,7 @@ fn lock_delay_after_snapshot_restore_still_applies_if_an_older_key_makes_host_th
 /// Consul has lost all data, and a snapshot from before that loss is restored while another host
 /// leads. The snapshot's index is higher than the current one.
 #[test]
-fn host_waits_lock_delay_after_snapshot_restore_that_raises_the_store_index() {
+fn standby_waits_lock_delay_even_if_restored_snapshot_has_higher_index() {
     for created in [1, 7] {
         let mut bench = restarted();
         let released = LockRead {
@@ -399,7 +399,7 @@ fn host_waits_lock_delay_after_snapshot_restore_that_raises_the_store_index() {
 /// The voter that frees the lock may have missed both the restore and the leader that the store has
 /// forgotten.
 #[test]
-fn lock_freed_after_restore_still_needs_lock_delay_wait() {
+fn standby_waits_lock_delay_after_snapshot_restore_even_if_lock_is_free() {
     let mut bench = Bench::standby(LeaseParams::managed(D, T));
     bench.answer_read(held(20, "theirs"));
     bench.answer(Kind::SessionLockDelay, Ok(Answer::LockDelay(Some(D))));
@@ -432,7 +432,7 @@ fn standby_waits_lock_delay_if_lock_was_held_and_freed_without_its_index_changin
 }
 
 #[test]
-fn lock_delay_after_snapshot_restore_is_not_cut_short_by_this_hosts_late_acquire() {
+fn lock_delay_after_snapshot_restore_continues_even_if_this_host_gets_lock() {
     let mut bench = standby();
     restored(&mut bench, abandoned(6));
     bench.advance(ms(200));
@@ -444,7 +444,7 @@ fn lock_delay_after_snapshot_restore_is_not_cut_short_by_this_hosts_late_acquire
 }
 
 #[test]
-fn lock_delay_after_snapshot_restore_is_not_cut_short_by_another_hosts_late_acquire() {
+fn lock_delay_after_snapshot_restore_continues_even_if_another_host_releases_lock() {
     let mut bench = standby();
     restored(&mut bench, abandoned(6));
     for state in [held(12, "theirs"), released(13)] {
@@ -459,7 +459,7 @@ fn lock_delay_after_snapshot_restore_is_not_cut_short_by_another_hosts_late_acqu
 }
 
 #[test]
-fn host_does_not_release_lock_if_stopped_while_waiting_after_restore() {
+fn host_stopped_right_after_snapshot_restore_does_not_release_lock() {
     let mut bench = Bench::standby(LeaseParams::managed(D, T));
     bench.answer_read(abandoned(6));
     bench.advance(D + ms(10));
@@ -471,7 +471,7 @@ fn host_does_not_release_lock_if_stopped_while_waiting_after_restore() {
 }
 
 #[test]
-fn standby_keeps_its_promise_not_to_take_over_even_if_an_old_acquire_request_succeeds() {
+fn standby_keeps_promise_not_to_take_over_even_if_it_gets_the_lock() {
     let mut bench = after_a_loss(&[("web2", 2), ("web1", 1)]);
     bench.answer(Kind::SessionLockDelay, Ok(Answer::LockDelay(Some(D))));
     for index in [21, 8] {
@@ -493,7 +493,7 @@ fn standby_keeps_its_promise_not_to_take_over_even_if_an_old_acquire_request_suc
 /// A handover to this host looks like a restore too, if an earlier acquire of this host got no
 /// response.
 #[test]
-fn wait_after_suspected_restore_ends_once_another_host_has_led() {
+fn standby_stops_suspecting_store_rollback_once_another_host_has_led() {
     let mut bench = Bench::standby(LeaseParams::managed(D, T));
     bench.answer_read(released(6));
     bench.answer(Kind::Acquire, Err(failure(FailureKind::Unavailable)));
@@ -528,7 +528,7 @@ fn former_leader_does_not_release_lock_on_shutdown_after_seeing_another_host_hol
 }
 
 #[test]
-fn former_leader_does_not_release_lock_that_a_snapshot_restore_gave_back_to_it() {
+fn former_leader_does_not_release_its_old_lock_restored_from_snapshot() {
     let mut bench = Bench::leader(LeaseParams::managed(D, T));
     bench.advance(D / 4);
     bench.answer_read(held(9, "theirs"));
@@ -540,7 +540,7 @@ fn former_leader_does_not_release_lock_that_a_snapshot_restore_gave_back_to_it()
 }
 
 #[test]
-fn host_does_not_release_lock_on_shutdown_if_it_got_it_through_snapshot_restore() {
+fn shutdown_does_not_release_lock_that_was_restored_from_snapshot() {
     for (index, releases) in [(6, false), (10, true)] {
         let mut bench = Bench::with(options(), others());
         bench.answer(Kind::RegisterCandidate, Ok(Answer::Done));

@@ -115,7 +115,7 @@ fn liveness_check_is_registered_again_after_session_creation_is_denied() {
 }
 
 #[test]
-fn status_keeps_reporting_that_session_has_no_liveness_check() {
+fn missing_liveness_check_stays_in_status_after_a_successful_lock_read() {
     let mut bench = joining_without_liveness_check();
     bench.answer(Kind::CreateSession, created());
     bench.answer(Kind::Read, denied());

@@ -69,7 +69,7 @@ fn answer(call: &Call) -> Option<Answer> {
 }
 
 #[test]
-fn leader_survives_any_latency_within_lease_limit() {
+fn leader_keeps_leading_while_store_latency_is_below_the_allowed_maximum() {
     for lease_params in [
         LeaseParams::managed(D, T),
         LeaseParams::managed(ms(5000), T),
@@ -90,7 +90,7 @@ fn leader_survives_any_latency_within_lease_limit() {
 }
 
 #[test]
-fn lost_lock_check_response_does_not_delay_next_check() {
+fn leader_sends_next_lock_read_without_waiting_for_the_previous_response() {
     let mut bench = Bench::leader(LeaseParams::managed(D, T));
     let interval = LeaseParams::managed(D, T).confirm_interval();
     let reads = |bench: &Bench| {
@@ -192,7 +192,7 @@ fn lock_holder_hands_over_to_standby_if_store_responses_are_always_too_late() {
 }
 
 #[test]
-fn slow_acquire_makes_host_leader_only_if_nftables_fence_works() {
+fn host_needs_working_nftables_to_lead_after_a_slow_lock_acquisition() {
     let plain = LeaseParams::managed(D, T);
     for (lease_params, works, leads) in [
         (plain.with_fence(), true, true),

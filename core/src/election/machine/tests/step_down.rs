@@ -55,7 +55,7 @@ fn unhealthy_leader_steps_down_with_or_without_session() {
 }
 
 #[test]
-fn leader_with_outdated_health_check_result_keeps_leading_until_it_can_hand_over() {
+fn leader_with_stale_health_status_steps_down_only_after_store_outage_ends() {
     let (mut bench, list) = with_support();
     bench.step(Event::Health(Health::Stale));
     silence(&mut bench, Duration::from_secs(60), &[2, 3]);
@@ -81,7 +81,7 @@ fn leader_with_outdated_health_check_result_keeps_leading_until_it_can_hand_over
 }
 
 #[test]
-fn healthy_standby_stops_acknowledging_heartbeats_once_leader_offers_to_step_down() {
+fn healthy_standby_accepts_step_down_offer_by_no_longer_acknowledging_heartbeats() {
     for (is_well, store_answers) in [(true, true), (true, false), (false, true)] {
         let mut bench = after_a_loss(&BOTH);
         let alone = GroupRead {
@@ -121,7 +121,7 @@ fn standby_stops_extending_old_leaders_lease_after_seeing_a_new_leader() {
 }
 
 #[test]
-fn standby_extends_lease_of_unknown_leader_until_read_shows_different_lock_holder() {
+fn standby_acknowledges_heartbeats_until_it_confirms_that_sender_lacks_the_lock() {
     let mut bench = Bench::of(Params {
         options: vouching(),
         ..params(LeaseParams::managed(D, T))
@@ -144,7 +144,7 @@ fn standby_extends_lease_of_unknown_leader_until_read_shows_different_lock_holde
 }
 
 #[test]
-fn new_standby_does_not_acknowledge_heartbeats_if_lock_is_abandoned_without_voter_list() {
+fn new_standby_ignores_heartbeats_if_expired_lock_names_no_peers() {
     for (list, vouches) in [(Some(NUMBER), true), (None, false)] {
         let mut bench = Bench::of(Params {
             options: vouching(),
@@ -159,7 +159,7 @@ fn new_standby_does_not_acknowledge_heartbeats_if_lock_is_abandoned_without_vote
 /// This host's session holds the lock again, so the host will lead without an acquire. It could not
 /// keep a promise not to take the lock.
 #[test]
-fn standby_that_gets_lock_through_snapshot_restore_stops_acknowledging_heartbeats() {
+fn standby_ignores_heartbeats_after_snapshot_restore_makes_it_the_lock_holder() {
     let mut bench = Bench::with(vouching(), all());
     bench.answer(Kind::Watch, Ok(Answer::Lock(guarded(7, "theirs", NUMBER))));
     assert!(vouches_for_theirs(&mut bench));
@@ -188,7 +188,7 @@ fn standby_stops_extending_leaders_lease_after_lock_key_is_deleted() {
 /// The leader may have relied on this host before this host's restart, so this process has never
 /// seen the leader's session in the lock.
 #[test]
-fn standby_still_ignores_old_leaders_heartbeats_after_another_host_takes_the_lock() {
+fn standby_ignores_old_leaders_heartbeats_after_another_host_takes_the_lock() {
     for (holder, vouches) in [("next", false), ("theirs", true)] {
         let mut bench = Bench::of(Params {
             options: vouching(),
@@ -222,7 +222,7 @@ fn standby_counts_lock_delay_from_arrival_time_of_last_heartbeat() {
 }
 
 #[test]
-fn former_leader_that_shares_its_session_tells_peers_to_stop_extending_its_lease() {
+fn leader_of_several_groups_notifies_peers_after_giving_up_one_group() {
     let (mut bench, list) = with_support();
     *bench.pacing() = Pacing::SEVERAL;
     end_session(&mut bench, list);
@@ -260,7 +260,7 @@ fn after_finding(mut bench: Bench, found: Reachability, is_missed: bool) -> Benc
 }
 
 #[test]
-fn standby_stops_extending_lease_of_leader_that_lost_its_session_and_network_link() {
+fn standby_ignores_heartbeats_from_leader_with_expired_session_and_dead_link() {
     let silent = Reachability::SilentSince(Timestamp::ZERO);
     for (found, is_missed, health, vouches) in [
         (silent, true, Health::Good, false),
@@ -280,7 +280,7 @@ fn standby_stops_extending_lease_of_leader_that_lost_its_session_and_network_lin
 }
 
 #[test]
-fn non_voting_standby_tells_voters_when_leaders_network_link_is_dead() {
+fn standby_notifies_peers_when_the_leaders_network_link_is_dead() {
     for is_missed in [true, false] {
         let bench = after_a_loss(&[("web2", 2), ("web3", 3)]);
         let bench = after_finding(bench, Reachability::SilentSince(Timestamp::ZERO), is_missed);

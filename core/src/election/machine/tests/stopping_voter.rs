@@ -62,7 +62,7 @@ fn standby_delays_shutdown_if_leader_needs_its_heartbeat_replies_to_keep_the_vip
 /// Heartbeats are late on a busy host, which is when the leader most needs time to switch to a long
 /// lease.
 #[test]
-fn late_heartbeat_does_not_make_standby_forget_that_leader_needs_its_replies() {
+fn standby_assumes_leader_still_depends_on_it_when_a_heartbeat_is_late() {
     let mut bench = listening(OURS, ms(400));
     for _ in 0..35 {
         bench.advance(ms(10));
@@ -94,7 +94,7 @@ fn standby_keeps_extending_leaders_lease_while_shutting_down() {
 
 /// A drained host still vouches, but stores no heartbeat, so it must go by the voter list.
 #[test]
-fn drained_host_learns_from_voter_list_that_leader_needs_its_heartbeat_replies() {
+fn drained_host_knows_whether_leader_depends_on_its_heartbeat_replies() {
     for (lock_delay, backs) in [(Duration::from_millis(500), true), (D, false)] {
         let mut bench = standby();
         let mut read = listing(7, NUMBER, &[LEADER, OURS], lock_delay);

@@ -159,7 +159,7 @@ fn read_from_lagging_server_removes_no_candidates() {
 }
 
 #[test]
-fn leader_hands_over_to_best_candidate_after_vip_is_off() {
+fn stopping_leader_removes_vip_before_handing_lock_to_best_standby() {
     let mut bench = Bench::leading(options(), others());
     bench.step(Event::Stop);
     assert_eq!(successor(&bench), None);
@@ -235,7 +235,7 @@ fn unknown_health_prevents_election_and_does_not_depose_current_leader() {
 }
 
 #[test]
-fn successor_leads_after_one_consistent_read() {
+fn standby_confirms_a_handed_over_lock_with_one_read_before_leading() {
     let mut bench = Bench::with(options(), vec![]);
     bench.advance(ms(50));
     bench.answer(Kind::Watch, Ok(Answer::Lock(held(9, "ours"))));
@@ -346,7 +346,7 @@ fn new_leader_does_not_hand_back_to_host_that_just_stopped() {
 /// If the longest-running candidate got the lock, a rolling restart would move the VIP at every
 /// restart.
 #[test]
-fn newest_of_equal_candidates_is_successor() {
+fn leader_breaks_priority_tie_by_handing_over_to_most_recently_joined_standby() {
     let mut hosts = vec![ours(), candidate("web2", 0), candidate("web3", 0)];
     let mut bench = Bench::leading(options(), hosts.clone());
     bench.advance(ms(100));
@@ -391,7 +391,7 @@ fn host_restarted_once_is_not_considered_flapping() {
 }
 
 #[test]
-fn candidate_that_briefly_reregisters_with_new_sessions_can_still_be_chosen_as_successor() {
+fn quick_session_changes_do_not_stop_a_standby_from_becoming_next_leader() {
     let successor = successor_after(&["a", "b", "c", "d"], 300);
     assert_eq!(successor.as_deref(), Some("web3"));
 }

@@ -213,7 +213,7 @@ fn leader_survives_store_outage_while_all_voters_reply() {
 /// Otherwise the process might exit before its last group gets a handover permit, and leave that
 /// group's VIP behind.
 #[test]
-fn leader_shutting_down_in_store_outage_steps_down_without_a_concurrency_permit() {
+fn leader_does_not_wait_indefinitely_for_other_groups_during_shutdown() {
     let (mut bench, _) = with_support();
     *bench.pacing() = Pacing::SEVERAL;
     bench.step(Event::Stop);
@@ -257,7 +257,7 @@ fn leader_that_lost_its_session_reacquires_lock_without_dropping_vip() {
 }
 
 #[test]
-fn leader_that_lost_its_session_steps_down_if_check_is_critical_or_removed() {
+fn leader_without_session_steps_down_when_its_health_check_fails() {
     for (kind, leads) in [
         (FailureKind::CheckPending, true),
         (FailureKind::CheckMissing, true),
@@ -322,7 +322,7 @@ fn leader_uses_new_peer_address_of_a_reinstalled_host() {
 }
 
 #[test]
-fn leader_writes_no_voter_list_if_any_candidate_lacks_support_for_heartbeat_replies() {
+fn leader_does_not_rely_on_heartbeats_if_any_standby_cannot_answer_them() {
     let mut bench = Bench::leading(vouching(), vec![ours(), voter(2), candidate("old", 0)]);
     bench.advance(ms(350));
     bench.step(vouches(2, bench.now));
@@ -337,7 +337,7 @@ fn leader_writes_no_voter_list_if_any_candidate_lacks_support_for_heartbeat_repl
 }
 
 #[test]
-fn leader_prefers_to_rely_on_heartbeat_replies_from_hosts_not_running_the_raft_leader() {
+fn leader_avoids_depending_on_the_host_that_runs_the_raft_leader() {
     for (others, expected) in [(vec![2, 3], ["web1", "web3"]), (vec![2], ["web1", "web2"])] {
         let mut bench = Bench::leading(vouching(), all());
         bench.advance(ms(350));
@@ -356,7 +356,7 @@ fn leader_prefers_to_rely_on_heartbeat_replies_from_hosts_not_running_the_raft_l
 
 /// Losing a leader together with the store's own leader costs an election of the store.
 #[test]
-fn raft_leader_host_is_last_choice_as_successor() {
+fn leader_avoids_handing_over_to_the_host_running_the_raft_leader() {
     for (on_raft_leader, expected) in [(2, "web3"), (3, "web2")] {
         let mut bench = Bench::leading(vouching(), all());
         for host in [2, 3] {
@@ -463,7 +463,7 @@ fn standby_waits_one_lock_delay_after_acknowledging_a_heartbeat() {
 }
 
 #[test]
-fn socket_task_may_answer_heartbeats_by_itself_only_while_lock_holder_keeps_sending_them() {
+fn heartbeat_replies_bypass_the_state_machine_only_while_leader_is_stable() {
     let listening = |options| {
         let mut bench = Bench::with(options, all());
         assert!(!bench.machine.only_vouches(), "it has heard nobody");
@@ -492,7 +492,7 @@ fn socket_task_may_answer_heartbeats_by_itself_only_while_lock_holder_keeps_send
 }
 
 #[test]
-fn non_voter_waits_out_leaders_longest_possible_lease_before_taking_over() {
+fn standby_that_leader_does_not_depend_on_waits_longer_before_takeover() {
     // A list entry with our name but another machine ID does not make this host a voter.
     for others in [[("web2", 2), ("web3", 3)], [("web2", 2), ("web1", 9)]] {
         let mut bench = after_a_loss(&others);
@@ -505,7 +505,7 @@ fn non_voter_waits_out_leaders_longest_possible_lease_before_taking_over() {
 
 /// The leader may rely on the newer voter list, whatever the restored store shows.
 #[test]
-fn restoring_snapshot_with_older_voter_list_does_not_let_a_non_voter_take_over_sooner() {
+fn restoring_an_old_store_snapshot_does_not_shorten_the_takeover_delay() {
     let newer = ListNumber(NonZero::new(8).unwrap());
     for (hosts, wait) in [
         ([("web2", 2), ("web3", 3)], UNLISTED_WAIT),
@@ -559,7 +559,7 @@ fn deleting_lock_key_does_not_let_a_non_voter_take_over_sooner() {
 /// The store was restored, and the key has changed since. So the key's index is higher than any
 /// before, but it refers to a voter list from the snapshot.
 #[test]
-fn host_missing_from_newest_voter_list_cannot_take_over_sooner_by_using_an_older_list() {
+fn outdated_peer_list_in_the_store_does_not_shorten_the_takeover_delay() {
     let newer = ListNumber(NonZero::new(8).unwrap());
     let mut bench = Bench::with(vouching(), all());
     show_voters(&mut bench, 20, newer, &[("web2", 2), ("web3", 3)]);
@@ -617,7 +617,7 @@ fn standby_stops_extending_lease_of_leader_without_session_after_grace_period() 
 }
 
 #[test]
-fn standby_keeps_reference_to_voter_list_when_repairing_overwritten_or_deleted_lock_key() {
+fn standby_repairs_deleted_or_overwritten_lock_key_without_losing_its_metadata() {
     for read in [missing(9), left(9, "by hand", None)] {
         let mut bench = after_a_loss(&[("web2", 2), ("web3", 3)]);
         bench.answer(Kind::Watch, Ok(Answer::Lock(read.clone())));
@@ -667,7 +667,7 @@ fn host_that_stopped_replying_gets_no_handover() {
 }
 
 #[test]
-fn better_host_that_stopped_replying_does_not_preempt() {
+fn unresponsive_host_with_higher_priority_does_not_preempt_the_leader() {
     let options = Options {
         preempt_after: Some(ms(1_200)),
         ..vouching()

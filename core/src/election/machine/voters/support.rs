@@ -510,7 +510,7 @@ mod tests {
     use crate::election::voters::VoterKind;
 
     #[test]
-    fn extended_lease_starts_at_time_of_oldest_voter_reply_once_voter_list_is_stored() {
+    fn leader_extends_its_lease_from_the_oldest_of_its_peers_replies() {
         let (params, own) = (web1(), SessionId::new("ours"));
         let basis = ListBasis {
             obstacle: None,

@@ -122,7 +122,7 @@ mod tests {
     use crate::election::machine::tests::fixtures::*;
 
     #[test]
-    fn lengthening_lease_does_not_let_leader_exceed_time_limit_for_leading_without_store() {
+    fn switching_to_longer_lease_keeps_the_time_limit_for_store_outages() {
         let seconds = Duration::from_secs;
         let long = LeaseParams::managed(seconds(3), seconds(10))
             .with_fence()

@@ -41,7 +41,7 @@ fn externally_removed_vip_is_added_again_if_hosts_own_address_remains() {
 }
 
 #[test]
-fn leader_restores_vip_without_stepping_down_when_its_own_address_returns() {
+fn leader_restores_vip_after_interface_briefly_loses_all_addresses() {
     let mut world = emptied(250);
     world.advance(ms(290));
     assert_eq!(state(&mut world), (false, false));
@@ -50,7 +50,7 @@ fn leader_restores_vip_without_stepping_down_when_its_own_address_returns() {
 }
 
 #[test]
-fn leader_tolerates_losing_its_own_ip_for_the_longer_of_lock_delay_and_carrier_delay() {
+fn leader_reports_loss_of_all_interface_addresses_only_after_a_grace_period() {
     for (lock_delay, waits) in [(250, 300), (850, 850), (2_000, 2_000)] {
         let mut world = emptied(lock_delay);
         world.advance(ms(waits - 10));
@@ -74,7 +74,7 @@ fn host_is_temporarily_unfit_when_interface_loses_all_addresses() {
 }
 
 #[test]
-fn missing_host_address_is_polled_for() {
+fn leader_keeps_polling_interface_after_it_loses_all_addresses() {
     for (after, within) in [(ms(100), RETRY_PAUSE), (ms(1_000), POLL_INTERVAL)] {
         let mut world = emptied(250);
         world.advance(after);
@@ -84,7 +84,7 @@ fn missing_host_address_is_polled_for() {
 }
 
 #[test]
-fn vip_stays_up_if_only_host_address_is_lost() {
+fn vip_stays_up_when_interface_loses_its_primary_address() {
     let mut world = leader(250);
     world.has_own_address = false;
     for _ in 0..12 {
@@ -98,7 +98,7 @@ fn vip_stays_up_if_only_host_address_is_lost() {
 /// An address that seems to be the host's own may be another VIP of the keepalived that is being
 /// replaced, and so never return.
 #[test]
-fn vip_is_added_initially_even_if_interface_has_lost_its_own_ip_address() {
+fn new_leader_adds_vip_even_if_interface_has_lost_its_primary_address() {
     let mut world = World::new();
     world.has_own_address = true;
     world.settle();

@@ -135,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn benchmark_run_without_failover_passes_if_store_has_lost_quorum() {
+    fn benchmark_does_not_require_failover_after_a_crash_that_breaks_quorum() {
         assert!(cost(None).passes(Row::CrashWithoutWitness));
         assert!(!cost(None).passes(Row::RebootWithoutWitness));
         let doubled = Cost {

@@ -394,7 +394,7 @@ mod tests {
     }
 
     #[test]
-    fn standby_memory_per_group_is_taken_from_run_with_most_groups_that_included_a_standby() {
+    fn standby_memory_estimate_skips_benchmark_runs_that_had_no_standby() {
         let shared = Row {
             is_shared: true,
             standing_by: None,

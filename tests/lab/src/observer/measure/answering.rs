@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn host_counts_as_answering_from_its_first_reply_to_its_last_answered_ping() {
+    fn consecutive_ping_replies_are_merged_into_one_period_of_reachability() {
         let clock = Clock(Instant::now());
         let questions = questions(&clock, 30);
         let found = |answered: &[u64]| {

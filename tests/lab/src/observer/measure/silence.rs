@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn unfinished_outage_lasts_until_window_ends() {
+    fn ongoing_outage_is_counted_up_to_the_end_of_the_measurement() {
         let clock = Clock(Instant::now());
         let (questions, answers) = asked(&clock, &[(10, Some("a")), (14, None), (18, None)]);
         let outage = |until| longest(&silences(&questions, &answers, clock.window(5, until)));
@@ -152,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn unavailability_includes_only_outages_of_healthy_leader() {
+    fn measured_downtime_counts_only_outages_while_the_leader_was_healthy() {
         let clock = Clock(Instant::now());
         let (questions, answers) = asked(
             &clock,

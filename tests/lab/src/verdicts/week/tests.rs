@@ -67,7 +67,7 @@ fn week(event: Event) -> Record {
 }
 
 #[test]
-fn soak_test_fails_on_too_many_false_alarms_on_wrong_advice_or_on_too_few_samples() {
+fn soak_test_fails_if_status_output_is_wrong_or_missing_too_often() {
     let with = |count, said| {
         let mut week = week(PAUSE);
         week.statements[..count].fill(said);
@@ -101,7 +101,7 @@ fn soak_test_fails_on_too_many_false_alarms_on_wrong_advice_or_on_too_few_sample
 }
 
 #[test]
-fn simulated_week_fails_if_an_event_fails_or_client_is_never_served() {
+fn soak_test_reports_failed_steps_and_a_client_that_was_never_served() {
     let mut week = week(PAUSE);
     week.service.clear();
     week.errors.push("reload".to_owned());
@@ -112,7 +112,7 @@ fn simulated_week_fails_if_an_event_fails_or_client_is_never_served() {
 }
 
 #[test]
-fn down_status_counts_as_wrong_only_if_vip_was_reachable_during_and_just_before_the_query() {
+fn reporting_down_while_vip_is_continuously_reachable_counts_as_false_alarm() {
     for (during, is_false) in [
         (13_000..19_000, true),
         (12_999..19_000, false),
@@ -131,7 +131,7 @@ fn down_status_counts_as_wrong_only_if_vip_was_reachable_during_and_just_before_
 }
 
 #[test]
-fn non_ready_status_is_excused_only_during_or_shortly_after_a_disruptive_event() {
+fn status_warnings_count_as_false_alarms_except_around_an_injected_disruption() {
     for (event, during, is_due) in [
         (PAUSE, 9000..9999, true),
         (PAUSE, 9000..10_001, false),
@@ -150,7 +150,7 @@ fn non_ready_status_is_excused_only_during_or_shortly_after_a_disruptive_event()
 }
 
 #[test]
-fn status_advice_counts_as_wrong_unless_listed_as_harmless_for_the_injected_event() {
+fn soak_test_flags_troubleshooting_advice_that_does_not_fit_the_injected_fault() {
     let restart = Event::Restart(Role::Standby);
     let start = "lb2 is up, so start vip-elector there, or run `vip-elector status` there if it \
                  is already running";

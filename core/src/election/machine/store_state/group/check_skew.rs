@@ -146,21 +146,21 @@ mod tests {
     }
 
     #[test]
-    fn unhealthy_leader_hands_over_after_minimum_delay_if_previous_leader_was_healthy() {
+    fn unhealthy_leader_hands_over_quickly_unless_previous_leader_was_also_unhealthy() {
         let skew = after('a', &[(0, "ab"), (1, "AB")]);
         assert_eq!(skew.wait(Some(seconds(10))), SHORTEST_WAIT);
         assert_eq!(skew.wait(None), SHORTEST_WAIT);
     }
 
     #[test]
-    fn second_handover_for_failing_check_waits_one_check_interval() {
+    fn second_unhealthy_leader_in_a_row_waits_one_check_interval_before_handover() {
         let skew = after('A', &[]);
         assert_eq!(skew.wait(Some(seconds(10))), seconds(11));
         assert_eq!(skew.wait(Some(seconds(1))), SHORTEST_WAIT);
     }
 
     #[test]
-    fn handover_waits_for_estimated_check_interval_after_two_hosts_failed_together() {
+    fn health_check_interval_is_estimated_from_duration_of_shortest_outage() {
         let separate = [(0, "ab"), (5, "Ab"), (25, "ab"), (30, "aB")];
         assert_eq!(after('A', &separate).wait(None), SHORTEST_WAIT);
         let shared = [
@@ -179,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn health_check_interval_is_not_estimated_from_a_failure_already_present_at_startup() {
+    fn outage_with_unknown_start_is_not_used_to_estimate_health_check_interval() {
         assert_eq!(after('A', &[(0, "AB"), (1, "aB")]).wait(None), seconds(31));
     }
 }

@@ -6,7 +6,7 @@ use super::*;
 
 /// The third loss has a lower index, and so is itself a restore.
 #[test]
-fn former_leader_does_not_lead_at_once_when_restore_returns_lock_it_had_lost() {
+fn snapshot_restore_does_not_immediately_reinstate_former_leader() {
     let losses = [
         (abandoned(42), Kind::Acquire),
         (missing(42), Kind::MarkAbandoned),
@@ -29,7 +29,7 @@ fn former_leader_does_not_lead_at_once_when_restore_returns_lock_it_had_lost() {
 }
 
 #[test]
-fn standby_assumes_restore_when_deleted_key_reappears_in_a_state_it_never_saw() {
+fn standby_delays_takeover_when_deleted_lock_key_reappears_with_older_index() {
     // If Consul serves several groups in one read, it returns no index for a missing key.
     let on_consul = [held(9, "theirs"), missing(1), released(10)];
     let on_etcd = [held(9, "theirs"), missing(12), released(10)].map(again);
@@ -70,7 +70,7 @@ fn restore_of_deleted_key_is_detected_even_after_key_was_recreated() {
 }
 
 #[test]
-fn host_does_not_lead_on_a_read_that_shows_a_deleted_lock_key_restored_from_snapshot() {
+fn restoring_deleted_lock_key_from_snapshot_does_not_immediately_make_host_leader() {
     let leads = [held(20, "ours"), overwritten(20)].map(|back| {
         let mut bench = Bench::standby(LeaseParams::managed(D, T));
         bench.answer_read(held(9, "theirs"));

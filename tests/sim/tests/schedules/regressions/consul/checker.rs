@@ -12,7 +12,7 @@ use crate::regressions::{assert_stays_right, host, ms, schedule};
 /// The agent reports the liveness check as critical at 11.2 s, just as the daemon refreshes it. The
 /// daemon is killed only after its session has ended, so the split brain is excused as hazard H1.
 #[test]
-fn checker_allows_split_brain_when_daemon_is_killed_just_after_losing_its_session() {
+fn split_brain_is_tolerated_if_daemon_is_killed_just_after_losing_its_session() {
     let hosts = [
         HostPlan {
             direct: None,
@@ -49,7 +49,7 @@ fn checker_allows_split_brain_when_daemon_is_killed_just_after_losing_its_sessio
 /// Host 0 misses both its successor and the restore, which is hazard H12. The resulting split brain
 /// must stay excused when the store then loses its data.
 #[test]
-fn checker_keeps_allowing_split_brain_caused_by_restore_when_store_then_loses_its_data() {
+fn later_data_loss_does_not_turn_a_tolerated_split_brain_into_a_violation() {
     let hosts = [bare_host(0), bare_host(1)];
     let faults = [
         (8_000, 15_000, Fault::Restore),
@@ -65,7 +65,7 @@ fn checker_keeps_allowing_split_brain_caused_by_restore_when_store_then_loses_it
 /// The replacement machine refreshes the liveness check of the old machine's session. That session
 /// keeps the lock for up to twice its TTL, which a new raft leader restarts.
 #[test]
-fn allowed_outage_includes_ttl_of_orphaned_session() {
+fn failover_may_be_delayed_until_session_of_replaced_machine_expires() {
     let hosts = [shipped_host(0)];
     let faults = [
         (10_000, 10_200, Fault::Replace { whom: Host(0) }),
@@ -78,7 +78,7 @@ fn allowed_outage_includes_ttl_of_orphaned_session() {
 /// After a quorum warning, the leader lists only itself as voter, and is frozen beyond its lease.
 /// Its next lease comes from a new lock confirmation, so it is no violation.
 #[test]
-fn checker_allows_leader_without_voters_to_get_new_lease_from_store_after_a_freeze() {
+fn leader_resuming_from_a_pause_may_get_a_new_lease_from_consul() {
     let hosts = [0, 1, 2].map(|number| HostPlan {
         lock_delay: ms(2_000),
         direct: Some(ms(2_000)),

@@ -32,7 +32,7 @@ fn simulation_tolerates_outage_if_lock_holder_gets_no_store_responses() {
 /// The restarted daemon refreshes the liveness check of the old session, which it does not know of,
 /// and which no candidate entry names.
 #[test]
-fn checker_allows_outage_while_repeated_raft_elections_keep_old_session_from_expiring() {
+fn outage_is_tolerated_while_repeated_raft_elections_delay_session_expiry() {
     let hosts = [0, 1, 2].map(|number| HostPlan {
         liveness_ttl: Some(ms(3_000)),
         ..bare_host(number)
@@ -48,7 +48,7 @@ fn checker_allows_outage_while_repeated_raft_elections_keep_old_session_from_exp
 /// Host 1 has seen a leader, but its query for that leader's lock-delay was lost. So it waits for
 /// the maximum possible lock-delay.
 #[test]
-fn simulation_tolerates_outage_during_maximum_lock_delay_after_restore() {
+fn outage_is_tolerated_while_standby_waits_after_consul_is_restored_from_backup() {
     let hosts = [
         HostPlan {
             lock_delay: ms(5_000),

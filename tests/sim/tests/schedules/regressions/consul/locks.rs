@@ -47,7 +47,7 @@ fn leader_assumes_that_rejected_write_of_voter_list_may_have_been_committed() {
 /// An overwrite removes the lock's reference to its voter list, and the write of a new list with a
 /// short lock-delay is delayed. The bug: the restarted leader found no list, and took a long lease.
 #[test]
-fn no_split_brain_when_lock_key_is_overwritten_and_leaders_store_writes_are_slow() {
+fn overwriting_the_lock_key_during_slow_consul_writes_causes_no_split_brain() {
     let hosts = [host(0), host(1)];
     let faults = [
         (10_000, 10_000, Fault::Overwrite),
@@ -60,7 +60,7 @@ fn no_split_brain_when_lock_key_is_overwritten_and_leaders_store_writes_are_slow
 /// An overwrite removes the lock's reference to its voter list, so the leader takes a long lease
 /// again. The bug: host 1 restored the reference, and waited only for that list's short lock-delay.
 #[test]
-fn standby_waits_long_lock_delay_after_lock_overwrite() {
+fn standby_uses_the_longer_takeover_delay_after_lock_key_is_overwritten() {
     let hosts = [host(0), host(1)];
     let faults = [
         (10_000, 10_000, Fault::Overwrite),
@@ -90,7 +90,7 @@ fn manually_overwritten_lock_key_is_acquired_once_dead_leaders_session_ends() {
 /// The replacement host never sees the lock flag, only that a candidate's session holds the key.
 /// The bug: it did not take the key after that session had ended.
 #[test]
-fn newly_installed_host_acquires_lock_key_that_was_manually_overwritten_before_it_started() {
+fn replacement_host_can_acquire_a_lock_whose_key_was_manually_overwritten() {
     let hosts = [HostPlan {
         liveness_ttl: None,
         ..host(0)

@@ -23,7 +23,7 @@ fn leader_that_gets_no_replies_from_consul_gives_up_vip_if_another_host_is_healt
 /// A watch shows host 0 the result of its fast takeover before the response arrives. The bug: with
 /// the voter list gone, host 0 also destroyed the old leader's session.
 #[test]
-fn takeover_does_not_also_destroy_old_session_when_watch_event_arrives_before_response() {
+fn new_leader_does_not_destroy_previous_session_after_it_already_has_the_lock() {
     let hosts = [
         HostPlan {
             direct: Some(ms(2_000)),
@@ -130,7 +130,7 @@ fn host_migrated_to_new_store_detects_that_vip_is_still_held_by_host_using_old_s
 /// Host 0 has led, but does not know the other hosts' addresses. The bug: it ignored the probe
 /// reply from the frozen leader's kernel.
 #[test]
-fn standby_with_heartbeats_disabled_waits_while_frozen_leader_answers_probes() {
+fn standby_does_not_take_vip_while_kernel_of_hung_leader_still_answers_for_it() {
     let hosts = [0, 1].map(|number| HostPlan {
         direct: None,
         peer_interval: None,

@@ -12,7 +12,7 @@ use crate::regressions::{assert_stays_right, calm, host, ms, schedule};
 /// Host 0 has lost the lock, but kept its session. A restore gives it the lock back, and an
 /// overwrite gives the lock a new index. The bug: host 0 led at once.
 #[test]
-fn restore_is_detected_even_if_key_is_then_overwritten() {
+fn consul_snapshot_restore_is_detected_even_if_lock_key_is_then_overwritten() {
     let hosts = [host(0), host(1)];
     let faults = [
         (8_000, 14_000, Fault::Restore),
@@ -26,7 +26,7 @@ fn restore_is_detected_even_if_key_is_then_overwritten() {
 /// Host 1 sees the first leader at 5 s, but its query for that leader's lock-delay is lost. The
 /// bug: after the restore, it waited only for its own shorter lock-delay.
 #[test]
-fn standby_waits_maximum_after_restore_if_leader_lock_delay_is_unknown() {
+fn standby_assumes_longest_possible_lock_delay_if_snapshot_restore_left_it_unknown() {
     let hosts = [
         HostPlan {
             lock_delay: ms(5_000),
@@ -67,7 +67,7 @@ fn host_that_notices_restore_distrusts_restored_voter_list() {
 /// Host 2 is removed from the voter list after the snapshot, and misses the restore because the
 /// leader's session then ends. The bug: it waited only as long as a voter.
 #[test]
-fn former_voter_does_not_take_over_early_when_snapshot_restore_lists_it_as_voter_again() {
+fn outdated_voter_list_restored_from_snapshot_causes_no_premature_takeover() {
     let hosts = [host(0), host(1), host(2)];
     let faults = [
         (8_000, 16_000, Fault::Restore),
@@ -81,7 +81,7 @@ fn former_voter_does_not_take_over_early_when_snapshot_restore_lists_it_as_voter
 /// Host 2 misses the first restore, and notices the second. The bug: it mistook the voter list from
 /// the first restore for the current leader's list.
 #[test]
-fn host_dropped_from_voter_list_does_not_lead_early_after_two_restores() {
+fn restoring_a_consul_snapshot_twice_causes_no_premature_takeover() {
     let hosts = [host(0), host(1), host(2)];
     let faults = [
         (8_000, 16_000, Fault::Restore),
@@ -99,7 +99,7 @@ fn host_dropped_from_voter_list_does_not_lead_early_after_two_restores() {
 /// The snapshot contains host 0's voter list for a fast takeover. The bug: host 2 waited only for
 /// that list's short lock-delay, although host 1 had since led with a long one.
 #[test]
-fn restored_voter_list_does_not_shorten_wait_for_later_leader() {
+fn standby_honours_lock_delay_of_latest_leader_after_consul_snapshot_restore() {
     let hosts = [
         host(0),
         HostPlan {
@@ -121,7 +121,7 @@ fn restored_voter_list_does_not_shorten_wait_for_later_leader() {
 /// Host 1's acquire is stuck in its frozen server while host 0 takes the lock. A restore brings
 /// back the index that the acquire checks. The bug: host 1 led at once.
 #[test]
-fn delayed_acquire_on_restored_key_causes_no_split_brain() {
+fn lock_request_delayed_past_a_snapshot_restore_causes_no_split_brain() {
     let hosts = [bare_host(0), bare_host(1)];
     let faults = [
         (10_000, 10_000, Fault::DestroySession),
@@ -186,7 +186,7 @@ fn cloned_hosts_do_not_destroy_each_others_sessions() {
 /// gives it its session and lock back. The bug: the new daemon assumed that the VIP had been
 /// answering all along, and skipped the probe for other holders.
 #[test]
-fn restarted_leader_probes_for_other_owners_before_reactivating_fenced_vip() {
+fn restarted_leader_checks_for_ip_conflict_before_reusing_a_leftover_vip() {
     let hosts = [0, 1].map(|number| HostPlan {
         address_lifetime: 15,
         ..host(number)

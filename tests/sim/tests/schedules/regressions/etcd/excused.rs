@@ -7,7 +7,7 @@ use super::*;
 /// ends at the same index. It resumes after its wait is over, and takes the lock with that index
 /// before reading anything (hazard H12).
 #[test]
-fn checker_allows_split_brain_if_etcd_reuses_a_revision_number_after_snapshot_restore() {
+fn split_brain_is_tolerated_if_restored_etcd_reuses_a_revision_number() {
     let hosts = [bare_host(0), bare_host(1)];
     let faults = [
         (2_000, 6_000, Fault::Restore),

@@ -7,7 +7,7 @@ use super::*;
 /// treated that read as the newest state, and so did not excuse host 0's acquire with a reused
 /// index.
 #[test]
-fn checker_recognises_reused_etcd_revision_even_if_a_read_arrives_out_of_order() {
+fn no_false_violation_when_etcd_read_response_arrives_out_of_order() {
     let hosts = [0, 1].map(|number| HostPlan {
         lock_delay: ms(1_500),
         ..bare_host(number)
@@ -31,7 +31,7 @@ fn checker_recognises_reused_etcd_revision_even_if_a_read_arrives_out_of_order()
 /// etcd raises the 1 s TTL to 2 s. The session then ends just before the fast takeover, and the
 /// voters restart their wait.
 #[test]
-fn allowed_takeover_time_accounts_for_minimum_etcd_ttl() {
+fn failover_deadline_accounts_for_etcd_raising_short_ttls_to_its_minimum() {
     let hosts = [0, 1, 2].map(|number| HostPlan {
         lock_delay: ms(2_000),
         direct: Some(ms(2_000)),
@@ -45,7 +45,7 @@ fn allowed_takeover_time_accounts_for_minimum_etcd_ttl() {
 /// Host 1 cannot know host 0's lock-delay, leads too early, and releases the lock. The checker's
 /// bug: it blamed host 2 for trusting that release.
 #[test]
-fn checker_does_not_blame_next_leader_for_split_brain_that_it_has_already_allowed() {
+fn tolerated_split_brain_does_not_become_a_violation_when_leader_changes() {
     let hosts = [
         HostPlan {
             lock_delay: ms(6_000),
@@ -73,7 +73,7 @@ fn checker_does_not_blame_next_leader_for_split_brain_that_it_has_already_allowe
 /// The split brain of hosts 0 and 2 is excused, because host 0's voter list was deleted. The
 /// checker's bug: it dropped the excuse when host 0 added its removed VIP again.
 #[test]
-fn checker_keeps_allowing_an_unavoidable_split_brain_when_old_leader_adds_vip_again() {
+fn tolerated_split_brain_does_not_become_a_violation_when_vip_is_added_again() {
     let hosts = [
         host(0),
         host(1),
@@ -94,7 +94,7 @@ fn checker_keeps_allowing_an_unavoidable_split_brain_when_old_leader_adds_vip_ag
 /// Host 1 loses its candidate entry in a takeover, and so gets no heartbeats. Its watch stays at an
 /// unreachable member until it has deposed host 0, which happens only in the model.
 #[test]
-fn checker_accepts_takeover_by_host_whose_watch_is_stuck_on_unreachable_etcd_member() {
+fn no_false_violation_when_watch_is_stuck_on_an_unreachable_etcd_member() {
     let hosts = [
         HostPlan {
             starts: ms(1_000),
@@ -115,7 +115,7 @@ fn checker_accepts_takeover_by_host_whose_watch_is_stuck_on_unreachable_etcd_mem
 /// checker's bug: it assumed that host 0 already knew a watch response that it handled only
 /// afterwards.
 #[test]
-fn checker_accepts_lock_acquisition_made_before_host_has_processed_a_pending_watch_event() {
+fn no_false_violation_when_host_acquires_lock_before_processing_a_watch_event() {
     let hosts = [
         HostPlan {
             lock_delay: ms(12_000),
@@ -143,7 +143,7 @@ fn checker_accepts_lock_acquisition_made_before_host_has_processed_a_pending_wat
 /// a voter list with an index that etcd has forgotten (hazard H12). The checker's bug: it assumed
 /// that host 0 already knew the confirmation, because that had arrived.
 #[test]
-fn checker_accepts_write_made_after_restore_before_host_has_processed_a_pending_read() {
+fn no_false_violation_when_host_writes_before_processing_a_read_response() {
     let hosts = [0, 1].map(|number| HostPlan {
         direct: Some(ms(2_000)),
         liveness_ttl: Some(ms(4_000)),

@@ -6,7 +6,7 @@ use super::*;
 /// A second restore brings back a released lock that the first restore had undone, with a higher
 /// index than the current leader's lock. The bug: host 1 took the lock at once.
 #[test]
-fn second_restore_to_higher_index_is_detected() {
+fn snapshot_restore_is_detected_even_if_it_increases_the_etcd_revision() {
     let hosts = [bare_host(0), bare_host(1)];
     let faults = [
         (2_000, 9_000, Fault::Restore),
@@ -23,7 +23,7 @@ fn second_restore_to_higher_index_is_detected() {
 /// its own did. The bug: host 0 mistook that abandoned lock for the one that it had already waited
 /// out.
 #[test]
-fn lock_delay_restarts_when_a_different_abandoned_lock_has_the_same_index() {
+fn lock_delay_restarts_for_a_different_lock_that_reuses_an_etcd_revision() {
     let hosts = [bare_host(0), bare_host(1)];
     let faults = [
         (2_000, 6_000, Fault::Restore),
@@ -41,7 +41,7 @@ fn lock_delay_restarts_when_a_different_abandoned_lock_has_the_same_index() {
 /// is cut off before its next confirmation. The bug: host 0, which is not a voter, waited only one
 /// lock-delay.
 #[test]
-fn host_that_is_not_a_voter_does_not_take_over_early_after_lock_overwrite_and_data_loss() {
+fn etcd_data_loss_after_lock_key_is_overwritten_causes_no_split_brain() {
     let hosts = [
         HostPlan {
             starts: ms(1_500),
@@ -62,7 +62,7 @@ fn host_that_is_not_a_voter_does_not_take_over_early_after_lock_overwrite_and_da
 /// The snapshot has no voter list, and host 1 keeps leading because its voter, host 2, extends its
 /// lease. The bug: host 0 ended its long wait when it found the key missing.
 #[test]
-fn host_that_is_not_a_voter_keeps_waiting_to_take_over_if_keys_are_deleted_after_restore() {
+fn deleting_all_keys_after_a_snapshot_restore_causes_no_premature_takeover() {
     let hosts = [
         HostPlan {
             starts: ms(1_500),
@@ -83,7 +83,7 @@ fn host_that_is_not_a_voter_keeps_waiting_to_take_over_if_keys_are_deleted_after
 /// The deletion leaves only the snapshot's trigger key, which reads as a lock with a higher index.
 /// The bug: host 0, which is not a voter, mistook that for a new leader and cut its wait short.
 #[test]
-fn old_key_left_after_partial_deletion_is_not_mistaken_for_new_leader() {
+fn stale_key_restored_from_snapshot_is_not_mistaken_for_a_new_leader() {
     let hosts = [
         HostPlan {
             starts: ms(5_000),
@@ -107,7 +107,7 @@ fn old_key_left_after_partial_deletion_is_not_mistaken_for_new_leader() {
 /// A frozen etcd member holds back host 1's first acquire until a restore has made it valid again.
 /// The bug: host 1, which is not a voter, assumed that the old leader had been waited out.
 #[test]
-fn host_still_waits_out_old_leader_if_its_delayed_lock_request_succeeds_after_restore() {
+fn lock_request_delayed_past_a_snapshot_restore_causes_no_premature_takeover() {
     let hosts = [
         HostPlan {
             liveness_ttl: None,
@@ -154,7 +154,7 @@ fn host_that_wrongly_suspects_a_snapshot_restore_stops_waiting_once_another_host
 /// Host 1 takes over, and a restore gives the lock back to host 0. The bug: while waiting for host
 /// 1's lease to end, host 0 kept extending it as a voter.
 #[test]
-fn standby_that_regains_lock_through_snapshot_restore_stops_extending_leaders_lease() {
+fn host_stops_supporting_current_leader_when_snapshot_restore_gives_it_the_lock() {
     let hosts = [host(0), host(1)];
     let faults = [
         (7_000, 12_000, Fault::Restore),
@@ -192,7 +192,7 @@ fn former_leader_waits_before_leading_when_snapshot_restore_makes_it_lock_holder
 /// back to host 0. The bug: host 0 released the lock when it stopped, so the next daemon led at
 /// once.
 #[test]
-fn former_leader_does_not_release_restored_lock_on_stop() {
+fn stopping_host_does_not_release_a_lock_it_regained_through_snapshot_restore() {
     let hosts = [host(0), host(1)];
     let faults = [
         (7_000, 12_000, Fault::RestoreAsNewCluster),
@@ -206,7 +206,7 @@ fn former_leader_does_not_release_restored_lock_on_stop() {
 /// The leader loses contact with its voter and switches to a long lease. A restore then brings back
 /// its voter list for a fast takeover. The bug: the voter took over after the short lock-delay.
 #[test]
-fn standby_does_not_take_over_early_when_snapshot_restore_brings_back_shorter_lock_delay() {
+fn shorter_lock_delay_restored_from_snapshot_causes_no_premature_takeover() {
     let hosts = [host(0), host(1)];
     let faults = [
         (7_000, 9_000, Fault::Restore),

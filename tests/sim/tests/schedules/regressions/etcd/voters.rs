@@ -5,7 +5,7 @@ use super::*;
 /// Host 1's restarted daemon has never seen host 0 hold the lock. The bug: it refused to extend
 /// host 0's lease while the lock was vacant, but did so again once host 2 held the lock.
 #[test]
-fn restarted_host_does_not_extend_old_leaders_lease_after_voter_list_is_deleted() {
+fn restarted_standby_does_not_help_a_superseded_leader_keep_the_vip() {
     let hosts = [
         HostPlan {
             direct: None,
@@ -36,7 +36,7 @@ fn restarted_host_does_not_extend_old_leaders_lease_after_voter_list_is_deleted(
 /// contact with its voter just before a non-voter may lead. The bug: it switched back to a long
 /// lease, which lasted beyond that time.
 #[test]
-fn leader_cut_off_from_store_does_not_lengthen_its_lease_past_the_time_others_may_lead() {
+fn lease_of_leader_cut_off_from_etcd_ends_before_another_host_may_take_over() {
     let hosts = [host(0), host(1)];
     let faults = [
         (8_000, 9_700, cut_heartbeats(0, 1)),
