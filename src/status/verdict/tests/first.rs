@@ -89,8 +89,8 @@ fn status_during_initial_setup_lists_the_machines_that_still_need_installing() {
     assert_eq!(ill.state, Down);
 
     for (lacking, step) in [
-        (&["b", "c"][..], "on b and c, install"),
-        (&["c"], "on c, install"),
+        (&["b", "c"][..], "enable its service on b and c"),
+        (&["c"], "enable its service on c"),
     ] {
         let site = without(lacking);
         let verdict = site.verdict_on(&PRIVATE_ETCD, site.servers.clone().into());
