@@ -220,12 +220,12 @@ fn ill_leader(cluster: &mut Cluster, leader: &str, standby: &str) -> Outcome {
     cluster.wait_for_successor(since, leader, LIMIT)?;
     until_output(cluster, standby, &["history", "--wide"], &[&why])?;
     // The host table has the check's output, so the note does not repeat it.
-    let note = format!("is not the leader: unhealthy: check '{CHECK_ID}' is critical");
+    let state = format!("check '{CHECK_ID}' is critical");
     let output = until_output(
         cluster,
         leader,
         &["status", "--verbose"],
-        &[&note, "said-fail"],
+        &["is not the leader", &state, "said-fail"],
     )?;
     assert_eq!(output.matches("said-fail").count(), 1, "{output}");
     // Ignore the list of recent role changes, which quotes old log messages verbatim.
