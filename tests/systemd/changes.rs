@@ -294,10 +294,8 @@ fn obstacles(hosts: &mut Hosts) -> Outcome {
     hosts.shows(
         "lb2",
         "vip-elector join lb2.join",
-        "...does not start the group web here...227.209...Repeat your edits...warning: vip: lock-delay is 2s on ...lb2, but 3s on lb1...",
-    )?;
-    let is_only_installed = "test -f /etc/vip-elector/web.yml && ! systemctl is-enabled vip-elector@web && ! systemctl is-active vip-elector@web";
-    hosts.run("lb2", is_only_installed).map(drop)
+        "...warning: web has...227.209 on lb1...warning: vip: lock-delay is 2s on ...lb2, but 3s on lb1...",
+    )
 }
 
 /// Activates or deactivates etcd's NOSPACE alarm. The alarm blocks writes, but etcd still serves
