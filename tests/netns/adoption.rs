@@ -30,17 +30,33 @@ const SOONER_THAN_TTL: Duration = Duration::from_secs(12);
 /// expires an unrenewed session (twice the TTL of 10 s).
 const FREEZE: Duration = Duration::from_secs(25);
 
+/// The longest lifetime that [`restartable`] gives the VIP.
+const RESTARTABLE_LIFETIME: Duration = Duration::from_secs(7);
+
+/// Returns a daemon that may take about 5 s to restart after a kill, without losing the lock or the
+/// VIP. An unoptimised daemon needs more than 2 s for that while other tests start their stores.
+///
+/// Three timers must outlast the restart: the standbys' heartbeat timeout (six intervals), the
+/// liveness check, and the VIP's lifetime, which follows from the lock-delay.
+pub(crate) fn restartable() -> Program {
+    Program::manager(DAEMON).args([
+        "--log-level=debug",
+        "--peer-interval=1s",
+        "--liveness-ttl=9s",
+        "--ttl=20s",
+        "--lock-delay=9s",
+    ])
+}
+
 pub(crate) fn trials() -> Vec<Trial> {
     let beating = |interval| Program::manager(DAEMON).args(["--log-level=debug", interval]);
     // Processes start slowly on a busy machine, so triple the default heartbeat interval to make
     // the other hosts wait longer for a restart. This interval is too long for the short lease.
-    let program = || beating("--peer-interval=300ms");
-    let plain = || Setup::new().daemon(program());
+    let plain = || Setup::new().daemon(beating("--peer-interval=300ms"));
     // The longest heartbeat interval that still allows the short lease: one fifth of 850 ms.
     let short = Setup::new().daemon(beating("--peer-interval=170ms"));
-    // With this lock-delay, the kernel keeps the VIP for at least 3 s after the daemon dies.
-    let patient = Setup::new().daemon(program().args(["--lock-delay=6s"]));
-    let quiet = Setup::new().daemon(program().args(["--lock-delay=6s", "--address-lifetime=15s"]));
+    let patient = Setup::new().daemon(restartable());
+    let quiet = Setup::new().daemon(restartable().args(["--address-lifetime=15s"]));
     let tests: [(&str, Setup, Test); 6] = [
         (
             "restarted_daemon_adds_vip_again_when_address_lifetime_is_configured",
@@ -102,7 +118,7 @@ pub(crate) fn restarted(cluster: &mut Cluster, leader: &str) -> Result<(), Box<d
     let (events, start) = (cluster.addresses().events()?.len(), Instant::now());
     for _ in 0..ROUNDS {
         // Wait longer than the VIP would last if only the killed process had refreshed it.
-        restart(cluster, leader, Duration::from_secs(4) + KERNEL_LATENESS)?;
+        restart(cluster, leader, RESTARTABLE_LIFETIME + KERNEL_LATENESS)?;
     }
     assert_eq!(cluster.host(leader)?.daemon().restarts(), ROUNDS);
     let news = cluster.addresses().events()?.split_off(events);

@@ -12,7 +12,7 @@ use vip_lab::runner::ALONE;
 use vip_lab::time::until;
 use vip_lab::{chain, drill, parts};
 
-use crate::adoption::{lock, restarted};
+use crate::adoption::{lock, restartable, restarted};
 use crate::pauses::until_direct;
 use crate::takeover::{until_backed, until_leader_sees_all};
 use crate::{DAEMON, site_daemon};
@@ -29,13 +29,6 @@ const WHILE: Duration = Duration::from_secs(6);
 pub(crate) fn trials() -> Vec<Trial> {
     let on_etcd = |program| Setup::new().store(Store::Etcd).daemon(program);
     let plain = || on_etcd(site_daemon());
-    // With these timings, the kernel keeps the VIP and the standbys wait for long enough that even
-    // a busy machine can restart the daemon.
-    let patient = Program::manager(DAEMON).args([
-        "--log-level=debug",
-        "--peer-interval=300ms",
-        "--lock-delay=6s",
-    ]);
     let tests: [(&str, Setup, Test); 7] = [
         (
             "on_etcd_stop_and_switchover_hand_over_lock",
@@ -69,7 +62,7 @@ pub(crate) fn trials() -> Vec<Trial> {
         ),
         (
             "on_etcd_killed_and_restarted_leader_keeps_leading",
-            on_etcd(patient).supervised(Duration::from_millis(200)),
+            on_etcd(restartable()).supervised(Duration::from_millis(200)),
             restarted,
         ),
     ];

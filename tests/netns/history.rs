@@ -9,6 +9,7 @@ use serde_json::Value;
 use vip_lab::cluster::{Cluster, Setup, Store};
 use vip_lab::time::until;
 
+use crate::adoption::restartable;
 use crate::pauses::until_direct;
 use crate::roster::run;
 use crate::site_daemon;
@@ -28,7 +29,7 @@ pub(crate) fn trials() -> Vec<Trial> {
             .daemon(program)
     };
     let sick = ["--health-command=test ! -e {directory}/sick"];
-    let patient = two(Store::Consul, &["--peer-interval=300ms", "--lock-delay=6s"]);
+    let patient = two(Store::Consul, &[]).daemon(restartable());
     let tests: [(&str, Setup, Test); 6] = [
         (
             "history_records_cause_of_each_move",
