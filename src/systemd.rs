@@ -174,7 +174,7 @@ impl Systemd {
                 .collect();
             let mut line = line::line(&reports);
             if let Some(refused) = registry.refused_reload() {
-                line.push_str("; not reloaded: ");
+                line.push_str("; this host refused a reload: ");
                 line.extend(refused.why.chars().take(MAX_REASON));
             }
             if line != shown {

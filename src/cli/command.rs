@@ -199,7 +199,7 @@ fn drain(command: clap::Command) -> clap::Command {
         .about("Keep the VIP off a host until you run resume, even across reboots")
         .before_help(
             "A leader hands over first. If no other host can lead, no host has the VIP afterwards.\n\
-             In that case, or if every other host fails its health check, the command asks for confirmation.\n\
+             The command asks for confirmation if no other host can lead, or none passes its health check.\n\
              In a script it warns and continues, unless you add --unless-last.",
         )
         .arg(host("The host to drain [default: this host]"))

@@ -130,12 +130,13 @@ fn describe(cli: &Cli, config: &Config) -> anyhow::Result<String> {
     }
     let files = daemon::OpenFiles::of(config);
     text.push_str(&format!(
-        "limits: {} of {} groups, {} of this shell's {} open files, up to {} hosts in a group\n",
-        config.groups.len(),
+        "limits: at most {} groups ({} configured) and {} hosts per group\n\
+         open files: the daemon needs {}; this shell allows {}\n",
         config::MAX_GROUPS,
+        config.groups.len(),
+        GroupRead::MAX_CANDIDATES,
         files.needed,
-        files.limit,
-        GroupRead::MAX_CANDIDATES
+        files.limit
     ));
     if let Some(outlook) = takeover::describe_failover(config) {
         text.push_str(&format!("{outlook}\n"));

@@ -487,7 +487,10 @@ fn log_store_problem(group: &str, before: &Status, after: &Status) {
             warn!(name: code::CHECK_MISSING, group, error, "Health check verification failed");
         }
         FailureKind::CheckCritical | FailureKind::CheckPending => {
-            info!(name: code::CHECK_FAILING, group, reason = error, "waiting for check");
+            info!(
+                name: code::CHECK_FAILING,
+                group, reason = error, "waiting for this host's Consul check to pass"
+            );
         }
         FailureKind::Denied
         | FailureKind::Unavailable

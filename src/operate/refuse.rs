@@ -6,10 +6,12 @@ use std::collections::BTreeSet;
 use vip_store::entries::{drain_key, host_drain_key};
 use vip_store::text::shell_word;
 
+use super::group::build_view::DOWN;
 use super::group::remarks::NOT_IN_GROUP;
 use super::group::view::{GroupView, HostRole, HostView, Lock};
 use super::render::reasons::without_numbers;
 use crate::status::verdict::Kind;
+use crate::status::why::cannot_lead;
 use crate::wording;
 
 /// Why a switchover is not possible.
@@ -83,7 +85,7 @@ pub(super) fn switchover(
         Some(host) if host.role == HostRole::Witness => refuse(format!(
             "{to} cannot lead: it is a witness, which never holds the VIP; choose another host"
         )),
-        Some(host) => quoting(format!("{to} cannot lead: "), host.health.clone()),
+        Some(host) => quoting(format!("{to} "), cannot_lead(&host.health)),
         None => refuse(no_such_host(group, to, &hosts(view))),
     }
 }
@@ -246,7 +248,11 @@ pub(super) fn describe_unfit_hosts(view: &GroupView) -> String {
         .iter()
         .filter(|host| !host.fit || host.is_failing());
     let unfit: Vec<String> = unfit
-        .map(|host| format!("{}: {}", host.host, host.health))
+        .map(|host| match host.health.starts_with(DOWN) {
+            // Omit the advice on replacing the host, which would interrupt the caller's message.
+            true => format!("{}: {DOWN}", host.host),
+            false => format!("{}: {}", host.host, host.health),
+        })
         .collect();
     match unfit.as_slice() {
         [] => String::new(),

@@ -10,6 +10,7 @@ use super::handovers::succession::is_leader_or_candidate;
 use super::render::reasons::{Quoted, Reasons};
 use super::wait::{self, READY_TIMEOUT, interruptible};
 use super::{Error, Operator, refuse, text};
+use crate::status::why::cannot_lead;
 use crate::wording;
 
 impl<S: Admin> Operator<'_, S> {
@@ -86,7 +87,7 @@ impl<S: Admin> Operator<'_, S> {
         if self.groups.len() == 1 {
             return Ok(match unfit.next() {
                 None => ", and is a standby".to_owned(),
-                Some((_, why)) => format!(", but cannot lead: {why}"),
+                Some((_, why)) => format!(", but {}", cannot_lead(&why)),
             });
         }
         let mut reasons = Reasons::new();

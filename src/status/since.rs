@@ -6,7 +6,7 @@
 pub(crate) enum Since {
     /// An ongoing state: `leads since TIME`, shown as `leads for 5m`.
     State,
-    /// A side remark: `it fails, since TIME`, shown as `it fails (for 5m)`.
+    /// A side remark: `it fails, since TIME`, shown as `it fails (since 5m ago)`.
     Parenthetical,
     /// A past action: `drained by root since TIME`, shown as `drained by root 5m ago`. `for 5m`
     /// would suggest that the drain expires.
@@ -29,7 +29,7 @@ impl Since {
     pub(crate) fn age(self, what: &str, age: &str) -> String {
         match self {
             Self::State => format!("{what} for {age}"),
-            Self::Parenthetical => format!("{what} (for {age})"),
+            Self::Parenthetical => format!("{what} (since {age} ago)"),
             Self::Action => format!("{what} {age} ago"),
         }
     }

@@ -17,6 +17,17 @@ use crate::status::mistakes::STILL_HELD;
 use crate::status::reported::Reported;
 use crate::wording;
 
+/// The start of the reason that a host gives if it is unable to add or keep the VIP.
+const CANNOT_HOLD: &str = "cannot hold the VIP";
+
+/// Returns the words that follow the name of a host that cannot lead for the reason `why`.
+pub(crate) fn cannot_lead(why: &str) -> String {
+    match why.starts_with(CANNOT_HOLD) {
+        true => why.to_owned(),
+        false => format!("cannot lead: {why}"),
+    }
+}
+
 /// Why a host does not lead; its `Display` text is a sentence.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum NotLeading<'a> {
@@ -176,7 +187,7 @@ impl fmt::Display for NotLeading<'_> {
             Self::Drained => f.write_str("the host is drained until you run `vip-elector resume`"),
             Self::Unhealthy(reason) => write!(f, "unhealthy: {reason}"),
             Self::Blocked(blocker) => {
-                write!(f, "cannot hold the VIP: {}", wording::of_core(*blocker))
+                write!(f, "{CANNOT_HOLD}: {}", wording::of_core(*blocker))
             }
             Self::WasBlocked(blocker) => write!(
                 f,

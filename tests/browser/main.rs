@@ -103,7 +103,7 @@ fn three_hosts(group: &str) -> SnapshotBuilder {
                 66,
                 "web1",
                 "web3",
-                "vip-elector on web1 was stopped, or a reload changed the group",
+                "vip-elector on web1 was stopped, or reloaded with new settings",
             ),
             (
                 0,

@@ -224,7 +224,7 @@ async fn a_host_says_why_it_would_not_lead() {
     }
     let (first, second) = (one.start(), two.start());
     first.wait_for_log("this host is not healthy", 1);
-    second.wait_for_log("waiting for check", 1);
+    second.wait_for_log("waiting for this host's Consul check to pass", 1);
 
     // `status` on a host without a daemon must learn from Consul alone why each host is unfit.
     let operator = place.elsewhere();
@@ -238,7 +238,7 @@ async fn a_host_says_why_it_would_not_lead() {
             }
         });
     };
-    row(&["status"], "host1  unfit", &["status 1", " (for "]);
+    row(&["status"], "host1  unfit", &["status 1", " (since "]);
     row(
         &["status", "--wide", "--check-id=vip-http"],
         "host2  unfit",

@@ -131,8 +131,8 @@ fn check_config(cluster: &Cluster, host: &Host) -> Result<(), Box<dyn Error>> {
         "vip-manager.yml line 4",
         "3s",
         "kernel: supports the nftables fence",
-        "limits: 1 of 10000 groups, 193 of this shell's ",
-        " open files, up to 256 hosts in a group",
+        "limits: at most 10000 groups (1 configured) and 256 hosts per group",
+        "open files: the daemon needs 193; this shell allows ",
         "a failed leader is replaced after the lock-delay, provided that it has voters",
     ] {
         assert!(printed.contains(value), "{value} is not in:\n{printed}");

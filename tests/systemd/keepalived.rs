@@ -138,7 +138,7 @@ fn carried_over(hosts: &Hosts) -> Outcome {
     hosts.everywhere(BEFORE)?;
     start_keepalived(hosts)?;
     hosts.follow("Write the file")?;
-    let without_daemon = "vip-elector: vip-elector is not running on this host; using /etc/vip-elector/vip.yml ...no leader...";
+    let without_daemon = "vip-elector: using /etc/vip-elector/vip.yml, because vip-elector is not running on this host ...no leader...";
     hosts.shows("web1", "vip-elector status || true", without_daemon)?;
 
     hosts.stay_connected("Replace keepalived without an outage")?;

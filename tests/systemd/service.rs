@@ -117,7 +117,7 @@ fn reloads(site: &Site) -> Outcome {
     assert!(site.systemctl(&["reload", UNIT]).is_err());
     site.wait_for_status(
         UNIT,
-        "not reloaded: this change needs a restart: peer-interval",
+        "this host refused a reload: this change needs a restart: peer-interval",
     )?;
     let refused = site.wait_for_entry(
         UNIT,
@@ -153,6 +153,8 @@ fn reloads(site: &Site) -> Outcome {
     site.wait_for_address(VIP, true)?;
     site.group("/etc/vip-manager.yml", KEY, VIP, "")?;
     site.systemctl(&["reload", UNIT])?;
-    site.wait_for(UNIT, "StatusText", |line| !line.contains("not reloaded"))?;
+    site.wait_for(UNIT, "StatusText", |line| {
+        !line.contains("refused a reload")
+    })?;
     Ok(())
 }

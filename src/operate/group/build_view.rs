@@ -321,7 +321,8 @@ fn view(
     }
 }
 
-const DOWN: &str = "down or unreachable";
+/// The start of the health text of a host that shows no sign of running.
+pub(in crate::operate) const DOWN: &str = "down or unreachable";
 
 const HEALTH_UNKNOWN: &str = "unknown: its session is unreadable, or belongs to another program";
 

@@ -89,10 +89,7 @@ pub(crate) fn why_no_daemon() -> String {
     let reasons: Vec<String> = units().iter().filter_map(why).collect();
     match reasons.as_slice() {
         [] => "vip-elector is not running on this host".to_owned(),
-        reasons => format!(
-            "vip-elector is not running on this host: {}",
-            reasons.join("; ")
-        ),
+        reasons => reasons.join("; "),
     }
 }
 

@@ -150,7 +150,7 @@ impl Settings {
                 .map(|file| format!("\n  --config={}", shell_word(&file.to_string_lossy())));
             return Err(SettingsError::NoDaemon(why, lines.collect()));
         };
-        warn(&format!("{why}; using {}", file.display()));
+        warn(&format!("using {}, because {why}", file.display()));
         cli.add_files(files);
         Ok(Self { cli, daemon: None })
     }

@@ -177,7 +177,7 @@ mod tests {
             ),
             (
                 "critical, since 2026-11-22T11:58:11.123Z",
-                "critical (for 5m)",
+                "critical (since 5m ago)",
             ),
             (
                 "drained by root@web1 since 2026-11-22T09:03:10Z",

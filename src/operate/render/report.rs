@@ -21,6 +21,17 @@ use crate::wording;
 /// How many of a daemon's latest transitions are shown.
 const TRANSITIONS: usize = 5;
 
+/// Returns the words for `role` that fit between a host's name and "for 5m".
+const fn ongoing_role(role: Role) -> &'static str {
+    match role {
+        Role::Leader => "has been the leader",
+        Role::Standby => "has been a standby",
+        Role::Joining => "has been trying to join the election",
+        Role::Resigning => "has been stepping down",
+        Role::Stopped => "has been out of the election",
+    }
+}
+
 /// Formats the `status` report for groups in election mode.
 pub fn show(groups_report: &GroupsReport, layout: impl Into<Layout>) -> String {
     let mut report = Report::new(layout.into());
@@ -76,14 +87,14 @@ impl Report {
             Some(daemon) => {
                 let is_witness = view.hosts.iter().any(|host| host.role == HostRole::Witness);
                 let role = match is_witness {
-                    true => "a witness".to_owned(),
+                    true => "is a witness".to_owned(),
                     false => {
-                        Since::State.time(daemon.role.name(), &one_line(&daemon.since))
+                        Since::State.time(ongoing_role(daemon.role), &one_line(&daemon.since))
                             + &addresses(view)
                     }
                 };
                 (
-                    format!("{} (this host) is {role}", one_line(&daemon.value)),
+                    format!("{} (this host) {role}", one_line(&daemon.value)),
                     String::new(),
                 )
             }

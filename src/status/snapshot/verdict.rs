@@ -26,7 +26,7 @@ use crate::status::reported::Statement;
 use crate::status::verdict::State::{AtRisk, Down};
 use crate::status::verdict::network::NetworkReport;
 use crate::status::verdict::servers::is_refused;
-use crate::status::verdict::store::keep_running;
+use crate::status::verdict::store::{LAST_ERROR, keep_running};
 use crate::status::verdict::stray_vip;
 use crate::status::verdict::{
     self, Election, HostReport, Kind, Patroni, Reason, State, VerdictFacts,
@@ -485,7 +485,7 @@ impl Snapshot {
                 store.title,
                 voters.join(", "),
                 silence
-                    .map(|message| format!(" ({message})"))
+                    .map(|message| format!("{LAST_ERROR}{message}"))
                     .unwrap_or_default()
             )),
             None => silence.cloned(),

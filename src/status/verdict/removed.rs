@@ -60,15 +60,17 @@ fn reason(store: &Wording, state: State, host: &str, removed: &[IpAddr], result:
     let what = format!(
         "{host}: the configuration file is out of date; {removed} {verb} removed from the group, {result}"
     );
-    let mut remedy = format!(
-        "delete the VIP from the file on {host} and reload, or stop the daemon if no VIP is left; \
-         to restore the VIP, run `sudo vip-elector resume --ip ADDRESS`"
-    );
-    if store.is_private {
-        remedy += &format!(
-            "; if you changed the VIPs with `init --update`, do neither: run `sudo vip-elector join {}.join` there with the newest file",
+    let after_update = match store.is_private {
+        true => format!(
+            "if you ran `init --update`, run `sudo vip-elector join {}.join` on {host} with the \
+             new file. Otherwise, ",
             shell_word(host)
-        );
-    }
+        ),
+        false => String::new(),
+    };
+    let remedy = format!(
+        "{after_update}delete the VIP from the file on {host} and reload (stop the daemon if no \
+         VIP is left). To undo the removal: sudo vip-elector resume --ip ADDRESS"
+    );
     state.because(Kind::Removed, what, remedy)
 }

@@ -169,7 +169,14 @@ impl ServerFaults {
         running: &Running<'_>,
     ) -> Option<(String, String)> {
         let [silent, leaderless, slow, deaf] =
-            [&self.silent, &self.leaderless, &self.slow, &self.deaf].map(|names| names.join(", "));
+            [&self.silent, &self.leaderless, &self.slow, &self.deaf].map(
+                |names| match &names[..] {
+                    [others @ .., last] if !others.is_empty() => {
+                        format!("{} and {last}", others.join(", "))
+                    }
+                    _ => names.concat(),
+                },
+            );
         let connect = format!(
             "open the TCP port between all servers, in both directions (port {})",
             store.server_port

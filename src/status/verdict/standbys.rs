@@ -17,6 +17,7 @@ use super::value::State::{AtRisk, Ready, Unknown};
 use super::value::{Reason, State, Verdict};
 use crate::status::mistakes::{IF_MISMATCHED, list};
 use crate::status::reported::Reported;
+use crate::status::why::cannot_lead;
 
 /// The time that the failover estimate allows for taking the lock, adding the VIP and announcing
 /// it.
@@ -275,8 +276,10 @@ fn why_absent(facts: &VerdictFacts<'_>, election: Election<'_>, host: &String) -
     };
     let server = facts.server_on(host, &Reports::new());
     let reason = if let Some(why) = why {
-        let what = format!("cannot lead: {}", why.text);
-        note(&what, &format!("fix the problem on {host}"))
+        note(
+            &cannot_lead(&why.text),
+            &format!("fix the problem on {host}"),
+        )
     } else if entries.members.iter().any(|member| member.value == *host) {
         note("cannot lead", "run `vip-elector status` to see why")
     } else if facts.own == Some(host) {

@@ -12,6 +12,9 @@ use super::value::{Reason, Verdict};
 use crate::status::Role;
 use crate::wording::Wording;
 
+/// Separates the description of a store outage from the error of the last failed request.
+pub(crate) const LAST_ERROR: &str = "; last error: ";
+
 /// Returns the advice for an operator while the store does not confirm the leader's lock.
 pub(crate) fn keep_running(store: &Wording) -> String {
     format!(
@@ -59,7 +62,9 @@ pub(super) fn evaluate_unreachable(facts: &VerdictFacts<'_>, why: &str, verdict:
         && let Some(index) = verdict.reasons.iter().position(is_outage)
     {
         let mut reason = verdict.reasons.remove(index);
-        (reason.what, reason.remedy) = (format!("{cause}; {}", reason.what), remedy);
+        // The state of the servers explains the outage better than the error of one request.
+        let effect = reason.what.split(LAST_ERROR).next().unwrap_or_default();
+        (reason.what, reason.remedy) = (format!("{cause}; {effect}"), remedy);
         verdict.hide_symptoms(Kind::MostServersFail);
         verdict.reasons.insert(0, reason);
     }

@@ -127,7 +127,7 @@ fn store_outage_is_blamed_on_servers_when_they_have_lost_quorum() {
         health.leaderless = names("sb");
     }))
     .unwrap();
-    assert_eq!(what, "etcd is down on sa, sc");
+    assert_eq!(what, "etcd is down on sa and sc");
     assert!(remedy.starts_with("start etcd on sa or sc ("), "{remedy}");
 }
 
