@@ -190,10 +190,7 @@ impl<S: Store, M: SessionRecorder, O: Peers> ActionRunner<S, M, O> {
                     });
                 }
                 Action::Send { contact, datagram } => self.peers.send(&contact, &datagram),
-                Action::Vouch {
-                    to,
-                    vouch_request: question,
-                } => self.peers.vouch(to, question),
+                Action::Vouch { to, vouch_request } => self.peers.vouch(to, vouch_request),
                 Action::ProbeNeighbours { leader, within } => {
                     let pending = self.peers.probe_neighbours(leader, within);
                     self.neighbours = Some(pending.boxed());

@@ -351,8 +351,8 @@ impl Driver {
                     .map(move |is_taken| (Event::Network { sent, is_taken }, None))
                     .boxed()
             }
-            (Action::RequestHandover(question), Some(peers)) => {
-                return peers.send_to_all(&cluster, Kind::Question, question);
+            (Action::RequestHandover(request_id), Some(peers)) => {
+                return peers.send_to_all(&cluster, Kind::Question, request_id);
             }
             (Action::Give(asker), Some(peers)) => {
                 self.reporter.log_handover(asker);

@@ -439,25 +439,14 @@ impl PeerSocket {
             datagram,
         };
         match (slot.interval, received.datagram.message) {
-            (
-                Some(_),
-                Message::Heartbeat {
-                    vouch_request: question,
-                    ..
-                },
-            ) => {
+            (Some(_), Message::Heartbeat { vouch_request, .. }) => {
                 let to = received.from;
                 let asleep = slot.put_heartbeat(received);
-                return self.vouch_by_proxy(&slot.key, to, question, &asleep);
+                return self.vouch_by_proxy(&slot.key, to, vouch_request, &asleep);
             }
-            (
-                Some(_),
-                Message::LeaderHeard {
-                    query: question, ..
-                },
-            ) => {
+            (Some(_), Message::LeaderHeard { query: queried, .. }) => {
                 let mut queries = lock(&self.queries);
-                let Some(query) = queries.iter_mut().find(|one| one.sequence == question) else {
+                let Some(query) = queries.iter_mut().find(|one| one.sequence == queried) else {
                     return;
                 };
                 query.answer = Some(received.clone());

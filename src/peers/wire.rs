@@ -98,14 +98,11 @@ impl Key {
     pub fn sign(&self, datagram: &Datagram) -> Option<[u8; LENGTH]> {
         let (kind, number, time) = match datagram.message {
             Message::Heartbeat {
-                heartbeat_timeout: patience,
-                vouch_request: question,
-            } => (HEARTBEAT, question, patience),
+                heartbeat_timeout,
+                vouch_request,
+            } => (HEARTBEAT, vouch_request, heartbeat_timeout),
             Message::LeaderQuery => (LEADER_QUERY, 0, Duration::ZERO),
-            Message::LeaderHeard {
-                query: question,
-                ago,
-            } => (LEADER_HEARD, question, ago),
+            Message::LeaderHeard { query, ago } => (LEADER_HEARD, query, ago),
             Message::HandedOver { group } => (HANDED_OVER, group.0, Duration::ZERO),
             Message::SteppingDown { group } => (STEPPING_DOWN, group.0, Duration::ZERO),
             Message::ProbeReport { group, silence } => (PROBE_REPORT, group.0, silence),

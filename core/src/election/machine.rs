@@ -554,7 +554,7 @@ impl Machine {
                 standby.suspend_holder(core, now, &datagram.leader);
             }
         } else if let Message::Heartbeat {
-            vouch_request: question @ 1..,
+            vouch_request: vouch_request @ 1..,
             ..
         } = datagram.message
         {
@@ -564,10 +564,7 @@ impl Machine {
             standby.review_leader(core, now, &datagram.leader, VOUCH_GRACE);
             if core.vouching.is_for(&datagram.leader) {
                 core.vouching.promise(now);
-                core.outbox.push(Action::Vouch {
-                    to,
-                    vouch_request: question,
-                });
+                core.outbox.push(Action::Vouch { to, vouch_request });
             }
         }
     }

@@ -32,11 +32,11 @@ fn patroni_answer(status: u16, is_primary: bool) -> Option<Answer> {
     })
 }
 
-fn requester(question: u128) -> Requester {
+fn requester(request_id: u128) -> Requester {
     let address = "192.0.2.2:8547".parse().unwrap();
     Requester {
         address,
-        request_id: question,
+        request_id,
     }
 }
 

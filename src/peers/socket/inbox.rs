@@ -85,7 +85,7 @@ impl Inbox {
             ..
         } = &beats.get(leader)?.received;
         let Message::Heartbeat {
-            heartbeat_timeout: patience,
+            heartbeat_timeout,
             vouch_request: request,
         } = incoming.message
         else {
@@ -94,7 +94,8 @@ impl Inbox {
         let at_once = at_once || self.inside.is_prompt;
         if let Some((of, sequence, at)) = &self.last
             && of == leader
-            && (*sequence >= incoming.sequence || !at_once && came_at.since(*at) < patience / 4)
+            && (*sequence >= incoming.sequence
+                || !at_once && came_at.since(*at) < heartbeat_timeout / 4)
         {
             return None;
         }
@@ -106,7 +107,7 @@ impl Inbox {
         // second reply would delay a takeover.
         if lock(&self.inside.delegation).has_answered(request) {
             received.datagram.message = Message::Heartbeat {
-                heartbeat_timeout: patience,
+                heartbeat_timeout,
                 vouch_request: 0,
             };
         }

@@ -106,22 +106,16 @@ impl SharedInboxes {
             received.at,
         );
         let is_for_all = self.beat(received).filter(|all| *all || self.has_prompt);
-        let (
-            Some(is_for_all),
-            Message::Heartbeat {
-                vouch_request: question,
-                ..
-            },
-        ) = (is_for_all, message)
+        let (Some(is_for_all), Message::Heartbeat { vouch_request, .. }) = (is_for_all, message)
         else {
             return Vec::new();
         };
         let mut asleep = Vec::new();
         let listening = self.listening_to(&leader);
         for inside in listening.filter(|inside| is_for_all || inside.is_prompt) {
-            if !lock(&inside.delegation).answer(question, at) {
+            if !lock(&inside.delegation).answer(vouch_request, at) {
                 inside.wakeup.notify_one();
-            } else if question != 0 {
+            } else if vouch_request != 0 {
                 asleep.push((inside.group, inside.is_prompt));
             }
         }
@@ -218,13 +212,12 @@ impl SharedInboxes {
             .filter(|(_, beat)| !beat.is_missed)
         {
             let Message::Heartbeat {
-                heartbeat_timeout: patience,
-                ..
+                heartbeat_timeout, ..
             } = beat.received.datagram.message
             else {
                 continue;
             };
-            let at = doubted_at(beat.received.at, patience, interval);
+            let at = doubted_at(beat.received.at, heartbeat_timeout, interval);
             if now < at {
                 next = Some(next.map_or(at, |next: Timestamp| next.min(at)));
                 continue;
@@ -244,8 +237,8 @@ impl SharedInboxes {
     fn beat(&mut self, received: Received) -> Option<bool> {
         let (now, incoming) = (received.at, &received.datagram);
         let Message::Heartbeat {
-            heartbeat_timeout: patience,
-            vouch_request: question,
+            heartbeat_timeout,
+            vouch_request,
         } = incoming.message
         else {
             return None;
@@ -275,7 +268,7 @@ impl SharedInboxes {
         // Waking every group for every heartbeat would be too expensive. So wake them only if the
         // leader asks for a reply, and at most twice per heartbeat timeout. A sleeping group will
         // not wrongly declare the leader dead, because it first fetches the newest heartbeat.
-        let wakes = question > 0 && now.since(beat.woken_at) >= patience / 2;
+        let wakes = vouch_request > 0 && now.since(beat.woken_at) >= heartbeat_timeout / 2;
         if wakes {
             beat.woken_at = now;
         }
@@ -318,16 +311,12 @@ impl InboxState {
     /// dropped because the inbox was full.
     pub(super) fn answer(&self, received: &Received, ago: Duration) -> u64 {
         let last_query = lock(&self.last_query).clone();
-        let Some((_, question)) =
-            last_query.filter(|(leader, _)| *leader == received.datagram.leader)
+        let Some((_, query)) = last_query.filter(|(leader, _)| *leader == received.datagram.leader)
         else {
             return 0;
         };
         let mut own = received.clone();
-        own.datagram.message = Message::LeaderHeard {
-            query: question,
-            ago,
-        };
+        own.datagram.message = Message::LeaderHeard { query, ago };
         self.put(own)
     }
 }

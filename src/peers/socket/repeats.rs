@@ -43,14 +43,13 @@ impl Repeat {
                 ..
             },
             Message::Heartbeat {
-                heartbeat_timeout: patience,
-                ..
+                heartbeat_timeout, ..
             },
         ) = message
-            && last < *patience
+            && last < *heartbeat_timeout
             && now < self.timeout_kept_until
         {
-            *patience = last;
+            *heartbeat_timeout = last;
         } else {
             self.timeout_kept_until = now + self.interval * TIMEOUT_KEPT_INTERVALS;
         }
@@ -68,13 +67,10 @@ impl PeerSocket {
             if repeat.sent_at + repeat.interval <= now {
                 repeat.sent_at = now;
                 repeat.datagram.sequence = now.sequence();
-                if let Message::Heartbeat {
-                    vouch_request: question,
-                    ..
-                } = &mut repeat.datagram.message
-                    && *question != 0
+                if let Message::Heartbeat { vouch_request, .. } = &mut repeat.datagram.message
+                    && *vouch_request != 0
                 {
-                    *question = now.sequence();
+                    *vouch_request = now.sequence();
                 }
                 self.send_datagram(&repeat.contact, &repeat.datagram);
             }

@@ -81,7 +81,7 @@ impl Vouching {
         datagram: &Datagram,
     ) -> Option<Datagram> {
         let Message::Heartbeat {
-            heartbeat_timeout: patience,
+            heartbeat_timeout,
             vouch_request: request_id,
         } = datagram.message
         else {
@@ -103,7 +103,7 @@ impl Vouching {
         let request_id = request_id ^ self.mask;
         Some(Datagram {
             message: Message::Heartbeat {
-                heartbeat_timeout: patience,
+                heartbeat_timeout,
                 vouch_request: request_id,
             },
             ..datagram.clone()

@@ -183,7 +183,8 @@ fn problems_and_warnings_quote_no_command_or_url() {
 #[test]
 fn config_dump_masks_credentials_and_query_strings_in_urls() {
     let command = format!("curl 'https://u:{MARK}@h/up?token={MARK}' -f");
-    let commands = COMMANDS.map(|it| (it, command.clone(), "curl 'https://***@h/up?***' -f"));
+    let commands =
+        COMMANDS.map(|option| (option, command.clone(), "curl 'https://***@h/up?***' -f"));
     let url = format!("http://h/up?token={MARK}");
     for (option, value, masked) in [("health-url", url, "http://h/up?***")]
         .into_iter()

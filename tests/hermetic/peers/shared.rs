@@ -112,7 +112,7 @@ async fn shared_request_is_sent_once_and_all_groups_get_reply() {
         .collect();
     let leader = heartbeat(1).leader;
     let me = SessionId::new("11111111-89ab-cdef-0123-456789abcdef");
-    let question = |sequence| Datagram {
+    let leader_query = |sequence| Datagram {
         from: me.clone(),
         leader: leader.clone(),
         sequence,
@@ -126,14 +126,14 @@ async fn shared_request_is_sent_once_and_all_groups_get_reply() {
     let (our_counts, their_counts) = (ours.counts(), theirs.counts());
     let tasks = [ours.clone(), theirs.clone()].map(|post| tokio::spawn(post.deliver()));
     for (number, asker) in (0..99).zip(&mut requesters) {
-        asker.send(&them, &question(1_000 + number));
+        asker.send(&them, &leader_query(1_000 + number));
     }
     assert_eq!(our_counts.sent(), 1);
     for asked in &mut asked[50..] {
         let Received {
             datagram: heard, ..
         } = soon(receive(asked, Some(leader.clone()))).await;
-        assert_eq!(heard, question(1_000));
+        assert_eq!(heard, leader_query(1_000));
     }
     for asked in &mut asked[..50] {
         assert_eq!(receive(asked, None).now_or_never(), None);
@@ -164,7 +164,7 @@ async fn shared_request_is_sent_once_and_all_groups_get_reply() {
     // A group that asks slightly later gets the cached reply, with its age increased accordingly.
     let late = &mut requesters[99];
     assert_eq!(receive(late, Some(leader.clone())).now_or_never(), None);
-    late.send(&them, &question(2_000));
+    late.send(&them, &leader_query(2_000));
     let Received {
         datagram: heard, ..
     } = soon(receive(late, Some(leader))).await;
@@ -217,12 +217,12 @@ async fn buffered_heartbeat_is_delivered_before_a_query_that_arrived_later() {
     assert_eq!(datagram, heartbeat(1));
     // This heartbeat follows the last one too soon to wake the group.
     others[1].send(&contact, &heartbeat(2));
-    let question = Datagram {
+    let leader_query = Datagram {
         message: Message::LeaderQuery,
         ..heartbeat(3)
     };
-    others[2].send(&contact, &question);
-    for expected in [heartbeat(2), question] {
+    others[2].send(&contact, &leader_query);
+    for expected in [heartbeat(2), leader_query] {
         let Received { datagram, .. } = soon(receive(&mut asked, Some(leader.clone()))).await;
         assert_eq!(datagram, expected);
     }
@@ -243,14 +243,14 @@ async fn each_incoming_query_is_delivered_to_a_different_small_subset_of_groups(
     let mut asker = Host::new().await.mailbox;
     let task = tokio::spawn(post.clone().deliver());
     for (sequence, asked) in [(1, [15, 31]), (2, [14, 30])] {
-        let question = Datagram {
+        let leader_query = Datagram {
             message: Message::LeaderQuery,
             ..heartbeat(sequence)
         };
-        asker.send(&contact, &question);
+        asker.send(&contact, &leader_query);
         let Received { datagram, .. } =
             soon(receive(&mut crowd[asked[0]], listens_to.clone())).await;
-        assert_eq!(datagram, question);
+        assert_eq!(datagram, leader_query);
         let others = crowd.iter_mut().enumerate().filter_map(|(number, one)| {
             receive(one, listens_to.clone())
                 .now_or_never()

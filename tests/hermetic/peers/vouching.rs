@@ -5,11 +5,11 @@ use super::*;
 
 /// Returns a heartbeat with the request number `question`, which asks the receiver to extend the
 /// leader's lease.
-fn asking(sequence: u64, question: u64) -> Datagram {
+fn asking(sequence: u64, vouch_request: u64) -> Datagram {
     Datagram {
         message: Message::Heartbeat {
             heartbeat_timeout: Duration::from_millis(300),
-            vouch_request: question,
+            vouch_request,
         },
         ..heartbeat(sequence)
     }

@@ -77,10 +77,10 @@ fn assert_datagram(sample: &Value, expected: &Datagram) {
     assert_eq!(key.sign(expected).unwrap()[..], bytes, "{expected:?}");
 }
 
-fn assert_vouch(sample: &Value, question: u64) {
+fn assert_vouch(sample: &Value, request_id: u64) {
     let (key, bytes) = signed(sample);
     let expected = vouch::Vouch {
-        request_id: question,
+        request_id,
         voter: VoterKind::Prompt,
         groups: vec![group_id(KEY)],
     };

@@ -15,7 +15,7 @@ use super::{NOW, begin, group, leader, respond_to, standby, then, view};
 fn leader_endpoint_returns_200_only_while_lease_is_valid() {
     let view = view(vec![leader("a"), standby("b")]);
     let late = NOW + Duration::from_millis(2_920);
-    for (question, now, answer) in [
+    for (target, now, answer) in [
         ("/leader?group=a", NOW, "200"),
         ("/leader?group=a", NOW + Duration::from_millis(2_919), "200"),
         ("/leader?group=a", late, "503"),
@@ -25,7 +25,7 @@ fn leader_endpoint_returns_200_only_while_lease_is_valid() {
         ("/leader/", NOW, "404"),
         ("/", NOW, "200"),
     ] {
-        assert_eq!(code(&view, now, question), answer, "{question} at {now:?}");
+        assert_eq!(code(&view, now, target), answer, "{target} at {now:?}");
     }
     assert_eq!(respond_to(&view, NOW, "/leader?group=a").body, "");
 }
@@ -99,8 +99,8 @@ fn readyz_body_lists_problems_that_do_not_affect_its_status_code() {
     assert!(body.contains(reasons), "{body}");
 }
 
-fn code(view: &View, now: Timestamp, question: &str) -> &'static str {
-    respond_to(view, now, question).status.code()
+fn code(view: &View, now: Timestamp, target: &str) -> &'static str {
+    respond_to(view, now, target).status.code()
 }
 
 #[test]

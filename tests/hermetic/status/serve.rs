@@ -74,16 +74,16 @@ impl Served {
 
 const REQUEST: &[u8] = b"GET /leader HTTP/1.1\r\nHost: a\r\n\r\n";
 
-async fn over_unix(path: &Path, question: &[u8]) -> String {
+async fn over_unix(path: &Path, request: &[u8]) -> String {
     let mut stream = UnixStream::connect(path).await.unwrap();
-    stream.write_all(question).await.unwrap();
+    stream.write_all(request).await.unwrap();
     let mut answer = String::new();
     stream.read_to_string(&mut answer).await.unwrap();
     answer
 }
 
 /// Sends a request over TCP, and keeps trying to connect until the server listens.
-async fn over_tcp(address: SocketAddr, question: &[u8]) -> String {
+async fn over_tcp(address: SocketAddr, request: &[u8]) -> String {
     let connect = async {
         loop {
             match TcpStream::connect(address).await {
@@ -93,7 +93,7 @@ async fn over_tcp(address: SocketAddr, question: &[u8]) -> String {
         }
     };
     let mut stream = tokio::time::timeout(LIMIT, connect).await.unwrap();
-    stream.write_all(question).await.unwrap();
+    stream.write_all(request).await.unwrap();
     let mut answer = String::new();
     stream.read_to_string(&mut answer).await.unwrap();
     answer

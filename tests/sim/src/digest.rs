@@ -100,23 +100,17 @@ impl Digest {
                 self.put((&datagram.from, &datagram.leader, datagram.sequence));
                 match datagram.message {
                     Message::Heartbeat {
-                        heartbeat_timeout: patience,
-                        vouch_request: question,
-                    } => self.put((1, patience, question)),
+                        heartbeat_timeout,
+                        vouch_request,
+                    } => self.put((1, heartbeat_timeout, vouch_request)),
                     Message::LeaderQuery => self.put(2),
-                    Message::LeaderHeard {
-                        query: question,
-                        ago,
-                    } => self.put((3, question, ago)),
+                    Message::LeaderHeard { query, ago } => self.put((3, query, ago)),
                     Message::HandedOver { group } => self.put((4, group.0)),
                     Message::SteppingDown { group } => self.put((5, group.0)),
                     Message::ProbeReport { group, silence } => self.put((6, group.0, silence)),
                 }
             }
-            Action::Vouch {
-                to,
-                vouch_request: question,
-            } => self.put((4, to, question)),
+            Action::Vouch { to, vouch_request } => self.put((4, to, vouch_request)),
             Action::ProbeNeighbours { leader, within } => self.put((5, leader, within)),
             Action::Probe { is_urgent } => self.put((6, is_urgent)),
             Action::ProbeForHolder { hosts, last } => self.put((7, hosts, last.is_some())),

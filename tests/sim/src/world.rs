@@ -358,16 +358,16 @@ impl<'a> World<'a> {
             Event::Vouched {
                 seat,
                 by,
-                request_id: question,
+                request_id,
                 voter,
-            } => self.vouched(seat, by, question, voter),
+            } => self.vouched(seat, by, request_id, voter),
             Event::Answered { seat, id, found } => self.answered(seat, id, found),
             Event::HolderAnswer {
                 seat,
                 asked,
-                request_id: question,
+                params,
                 replies,
-            } => self.holder_answered(seat, asked, &question, &replies),
+            } => self.holder_answered(seat, asked, &params, &replies),
             Event::ProbeDuplicates { seat, id, .. }
             | Event::DuplicatesProbed { seat, id, .. }
             | Event::Second { seat, id }

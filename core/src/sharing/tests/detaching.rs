@@ -242,13 +242,13 @@ fn group_releases_keys_that_a_delayed_write_locked_with_its_old_session() {
     // holder's lock-delay.
     bench.submit(A, Call::SessionLockDelay(id("s1")));
     let sent = bench.sent();
-    let [read, question] = &sent[..] else {
+    let [read, lock_delay_query] = &sent[..] else {
         panic!("{sent:?}")
     };
     assert_eq!(read.kind, BatchKind::Read(vec![A]));
     let expected_kind = BatchKind::One(A, Call::SessionLockDelay(id("s1")));
-    assert_eq!(question.kind, expected_kind);
-    bench.done(question, vec![Ok(Answer::LockDelay(Some(SECOND)))]);
+    assert_eq!(lock_delay_query.kind, expected_kind);
+    bench.done(lock_delay_query, vec![Ok(Answer::LockDelay(Some(SECOND)))]);
     bench.done(read, vec![shown(held())]);
     let (batch, call) = bench.only_change();
     assert_eq!(call, detach("s1", held()));

@@ -204,10 +204,7 @@ impl World<'_> {
             match action {
                 Action::Call { op, call, timeout } => self.call(seat, op, call, timeout),
                 Action::Send { contact, datagram } => self.send_datagram(seat, &contact, datagram),
-                Action::Vouch {
-                    to,
-                    vouch_request: question,
-                } => self.vouch(seat, to, question),
+                Action::Vouch { to, vouch_request } => self.vouch(seat, to, vouch_request),
                 Action::ProbeNewAddresses { is_urgent, .. } => {
                     self.probe_new_addresses(seat, is_urgent)
                 }

@@ -69,7 +69,7 @@ pub(super) enum Event {
     HolderAnswer {
         seat: Seat,
         asked: Duration,
-        request_id: HolderProbeParams,
+        params: HolderProbeParams,
         replies: Vec<(IpAddr, Reply)>,
     },
     /// A leader probes whether other machines use any of its VIPs.

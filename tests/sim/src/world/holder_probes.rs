@@ -101,22 +101,20 @@ impl World<'_> {
             return;
         };
         election.probe = None;
-        let question = election
+        let params = election
             .others
             .holder_probe_params(hosts, election.machine.hosts_if_duplicates());
-        let (asked, (replies, took)) = (
-            self.now,
-            self.run_holder_probe(seat, &heard, &question.hosts),
-        );
+        let (asked, (replies, took)) =
+            (self.now, self.run_holder_probe(seat, &heard, &params.hosts));
         self.trace.log(self.now, Who::Seat(seat), || {
-            format!("asks for the holder, {question:?}: {replies:?}")
+            format!("asks for the holder, {params:?}: {replies:?}")
         });
         self.after(
             took,
             Event::HolderAnswer {
                 seat,
                 asked,
-                request_id: question,
+                params,
                 replies,
             },
         );
@@ -155,17 +153,17 @@ impl World<'_> {
             (HolderProbe::new(heard.iter().map(|reply| reply.0), None), 0);
         while let Some(probes) = holder_probe.next_round(|| true) {
             rounds += 1;
-            for (number, (question, (_, machines))) in probes.iter().zip(heard).enumerate() {
+            for (number, (probe, (_, machines))) in probes.iter().zip(heard).enumerate() {
                 holder_probe.record_sent(number);
                 for &machine in machines {
                     let is_host =
                         machine != UNKNOWN_HOST && hosts.contains(&group::address(machine).ip());
                     for (way, answers) in [
                         (ReplyKind::Ping, true),
-                        (ReplyKind::Claim, question.requests_claim),
+                        (ReplyKind::Claim, probe.requests_claim),
                         (
                             ReplyKind::AsHost,
-                            question.pings_hosts && pings_hosts && is_host,
+                            probe.pings_hosts && pings_hosts && is_host,
                         ),
                     ] {
                         if answers {
@@ -187,7 +185,7 @@ impl World<'_> {
         &mut self,
         seat: Seat,
         asked: Duration,
-        question: &HolderProbeParams,
+        params: &HolderProbeParams,
         replies: &[(IpAddr, Reply)],
     ) {
         let requested_at = self.hosts[seat.host].clock.read(asked);
@@ -199,7 +197,7 @@ impl World<'_> {
         else {
             return;
         };
-        let found = election.others.old_holder(question, replies);
+        let found = election.others.old_holder(params, replies);
         if let Some(occupant) = found {
             self.tally.saw("old holders that answered");
             election.found_holder = Some((occupant.mac[5].into(), asked));
@@ -226,7 +224,7 @@ impl World<'_> {
         let state = &self.hosts[giver];
         if state
             .holder_probe
-            .is_none_or(|question| question.at < state.led_until)
+            .is_none_or(|probe| probe.at < state.led_until)
         {
             self.groups[giver.group].successors.push(successor.clone());
         }
@@ -246,7 +244,7 @@ impl World<'_> {
             .as_mut()
             .and_then(|election| election.found_holder.take());
         let longest = self.schedule.longest_lock_delay();
-        let question = seat_state
+        let probe = seat_state
             .holder_probe
             .take()
             .filter(|asked| seat_state.granted <= asked.at + longest);
@@ -255,10 +253,10 @@ impl World<'_> {
         }
         let mut sight = self.sight(seat);
         for (other, hidden) in sight.hidden.iter_mut().enumerate() {
-            *hidden = match question {
+            *hidden = match probe {
                 _ if self.hosts[seat.host].plan.ignores_voters => Some(Hidden::OtherElector),
                 _ if is_handed_over => hidden.or(Some(Hidden::HandedOver)),
-                Some(question) => question.hidden[other],
+                Some(probe) => probe.hidden[other],
                 None => *hidden,
             };
         }

@@ -78,7 +78,7 @@ impl World<'_> {
 
     /// Sends a voter's reply to the heartbeat of the leader at `to`, promising not to take the lock
     /// for one lock-delay.
-    pub(super) fn vouch(&mut self, voter: Seat, to: SocketAddr, question: u64) {
+    pub(super) fn vouch(&mut self, voter: Seat, to: SocketAddr, request_id: u64) {
         let from = voter.host;
         self.hosts[voter].vouched = self.now;
         let Some(host) = group::host_at(to.ip()) else {
@@ -96,7 +96,7 @@ impl World<'_> {
         let event = Event::Vouched {
             seat: voter.on(host),
             by: group::contact(from, process.secret).secret,
-            request_id: question,
+            request_id,
             voter: match self.cluster.leader == Some(from) {
                 _ if matches!(election.stop, Stop::Withdrawn(_)) => VoterKind::Sparse,
                 true => VoterKind::RunsStoreLeader,
@@ -111,20 +111,20 @@ impl World<'_> {
     }
 
     /// Delivers a voter's reply to the leader.
-    pub(super) fn vouched(&mut self, seat: Seat, by: Secret, question: u64, voter: VoterKind) {
+    pub(super) fn vouched(&mut self, seat: Seat, by: Secret, request_id: u64, voter: VoterKind) {
         let host = seat.host;
         let host_state = &mut self.hosts[host];
         let Some(election) = &mut host_state.seats[seat.group].election else {
             return;
         };
-        let requested_at = host_state.clock.when(Timestamp::from_sequence(question));
+        let requested_at = host_state.clock.when(Timestamp::from_sequence(request_id));
         if self.groups[seat.group]
             .invariants
             .vouched(host, requested_at)
         {
             self.tally.saw("answers that a leader stood on");
         }
-        election.vouched.push_back((by, question, voter));
+        election.vouched.push_back((by, request_id, voter));
         self.hosts[seat].lone.record_vouch(requested_at);
         self.pump(host);
     }

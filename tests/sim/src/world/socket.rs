@@ -63,8 +63,8 @@ impl World<'_> {
             Some(election),
             Some(interval),
             Message::Heartbeat {
-                heartbeat_timeout: patience,
-                vouch_request: question,
+                heartbeat_timeout,
+                vouch_request,
             },
         ) = (&mut self.hosts[seat].election, interval, datagram.message)
         else {
@@ -75,7 +75,7 @@ impl World<'_> {
             && election.datagrams.is_empty()
             && election.machine.only_vouches()
             && election.machine.listens_to() == Some(&datagram.leader)
-            && question != 0;
+            && vouch_request != 0;
         if !is_delegated {
             return false;
         }
@@ -83,11 +83,11 @@ impl World<'_> {
         let unheard = delegation.unheard.as_ref();
         if unheard.is_none_or(|(_, _, last)| last.sequence < datagram.sequence) {
             delegation.unheard = Some((local, from, Rc::clone(datagram)));
-            delegation.silent_at = Some(doubted_at(local, patience, interval));
+            delegation.silent_at = Some(doubted_at(local, heartbeat_timeout, interval));
         }
         delegation.vouched_at = Some(local);
         self.tally.saw("heartbeats that the socket answered");
-        self.vouch(seat, group::address(from), question);
+        self.vouch(seat, group::address(from), vouch_request);
         true
     }
 
@@ -120,12 +120,8 @@ impl World<'_> {
         election.has_heartbeat_from[from] = true;
         let mut output = Rc::unwrap_or_clone(datagram);
         // The socket has already vouched for this heartbeat. Vouching again would delay a takeover.
-        if let Message::Heartbeat {
-            vouch_request: question,
-            ..
-        } = &mut output.message
-        {
-            *question = 0;
+        if let Message::Heartbeat { vouch_request, .. } = &mut output.message {
+            *vouch_request = 0;
         }
         let heard = Input::Received {
             at,

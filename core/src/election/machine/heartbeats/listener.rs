@@ -228,11 +228,10 @@ impl LeaderListener {
         if let Some((came, announced)) = self.early.take()
             && announced.leader == heartbeat_monitor.leader().session
             && let Message::Heartbeat {
-                heartbeat_timeout: patience,
-                ..
+                heartbeat_timeout, ..
             } = announced.message
         {
-            heartbeat_monitor.heartbeat(came, announced.sequence, patience);
+            heartbeat_monitor.heartbeat(came, announced.sequence, heartbeat_timeout);
         }
         heartbeat_monitor.last_heartbeat_at().is_some()
     }
@@ -356,7 +355,7 @@ impl LeaderListener {
         announced: Datagram,
     ) -> bool {
         let Message::Heartbeat {
-            heartbeat_timeout: patience,
+            heartbeat_timeout,
             vouch_request: query_id,
         } = announced.message
         else {
@@ -374,7 +373,7 @@ impl LeaderListener {
             self.early = Some((came, announced));
             return false;
         };
-        heartbeat_monitor.heartbeat(came, announced.sequence, patience);
+        heartbeat_monitor.heartbeat(came, announced.sequence, heartbeat_timeout);
         true
     }
 

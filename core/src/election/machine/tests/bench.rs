@@ -188,10 +188,7 @@ impl Bench {
                     self.sent_to.push(contact.address);
                     self.sent.push(datagram);
                 }
-                Action::Vouch {
-                    vouch_request: question,
-                    ..
-                } => self.vouched.push(question),
+                Action::Vouch { vouch_request, .. } => self.vouched.push(vouch_request),
                 Action::ProbeNewAddresses { is_urgent, .. } => {
                     self.new_address_probe = Some(is_urgent)
                 }

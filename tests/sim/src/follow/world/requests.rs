@@ -39,12 +39,12 @@ impl World<'_> {
                     .agenda
                     .push(at.min(request.times_out), Event::Arrive(request));
             }
-            Action::RequestHandover(question) => {
+            Action::RequestHandover(request_id) => {
                 let address = SocketAddr::from(([192, 0, 2, 1], host as u16));
                 (
                     follow::Event::HandoverRequested(Requester {
                         address,
-                        request_id: question,
+                        request_id,
                     }),
                     None,
                 )
