@@ -122,6 +122,10 @@ pub(super) struct Arguments {
     /// them all]
     #[arg(long, requires = "groups")]
     shared: bool,
+    /// With --groups: time the commands and HTTP endpoints instead, on both stores, with one server
+    /// unless --servers is given [without numbers: 1, 100 and 1,000 groups]
+    #[arg(long, requires = "groups", conflicts_with_all = ["shared", "peers", "seconds"])]
+    commands: bool,
     /// Measure `vip-elector follow` and vip-manager alongside a real Patroni instead: a switchover, and
     /// six slow faults [defaults then: --store etcd --runs 5 --slow-runs 2]
     #[arg(long, conflicts_with_all = ["stacks", "faults", "peers", "weight", "pauses", "clients", "ipv6", "groups", "out", "with"])]
@@ -162,7 +166,7 @@ pub(super) struct Arguments {
     /// Run this executable instead of building the daemon in release mode
     #[arg(long, value_name = "PATH")]
     daemon: Option<PathBuf>,
-    /// Also measure this vip-elector of another version, as the stack `other`, or with the numbers of --groups
+    /// Also measure this vip-elector of another version, as the stack `other` or `other-tuned`, or with the numbers of --groups
     #[arg(long, value_name = "PROGRAM")]
     with: Option<PathBuf>,
 }
@@ -192,6 +196,8 @@ Both stores and keepalived, when a host dies together with the raft leader (20 m
   cargo lab bench --stacks ours,ours-etcd,keepalived --faults crash-raft-leader --slow-runs 20
 Compared with another version (5 minutes):
   cargo lab bench --with /usr/bin/vip-elector --stacks ours --faults stop,crash,silent-store --slow-runs 3
+The shortest timers of both programs, and the longest pause that each tolerates (5 minutes):
+  cargo lab bench --stacks ours-fastest,keepalived-fastest --faults crash --runs 3 --pauses
 How fast a thousand connections follow a planned move (5 minutes):
   cargo lab bench --clients 1000 --faults stop,switchover --stacks ours
 `vip-elector follow` and vip-manager with Patroni (20 minutes):
@@ -202,6 +208,8 @@ Memory, processor time and requests:
   cargo lab bench --runs 0 --weight --peers
 Many groups and hosts (half an hour; with --peers an hour), into groups.json and groups.md:
   cargo lab bench --groups
+Every command and HTTP endpoint with 1, 100 and 1,000 groups (3 minutes), into commands.md:
+  cargo lab bench --groups --commands
 Sizes of your own:
   cargo lab bench --groups 20,200 --hosts 3,5
 Everything (hours), on an otherwise idle machine:
@@ -216,7 +224,9 @@ pub(super) fn run(arguments: &Arguments) -> anyhow::Result<bool> {
     let screen = Screen::new();
     // Download and build programs first, because the sandbox has no network access.
     let mut stores = vec![arguments.store.program()?];
-    if arguments.groups.is_none() && stacks(arguments).contains(&Stack::OursEtcd) {
+    if arguments.commands
+        || arguments.groups.is_none() && stacks(arguments).contains(&Stack::OursEtcd)
+    {
         stores.push(Store::Etcd.program()?);
         stores.dedup();
     }
@@ -240,6 +250,9 @@ pub(super) fn run(arguments: &Arguments) -> anyhow::Result<bool> {
             time: Duration::from_secs(arguments.seconds),
             peers: arguments.peers,
         };
+        if arguments.commands {
+            return scale::commands::run(&plan, &programs, &machine, screen, &out);
+        }
         return scale::run(&plan, &programs, machine, screen, &out);
     }
 
@@ -331,8 +344,11 @@ fn stacks(arguments: &Arguments) -> Vec<Stack> {
         // With `--store etcd`, `Ours` and `OursEtcd` are identical.
         stacks.retain(|stack| *stack != Stack::OursEtcd);
     }
-    if !arguments.stacks.contains(&Stack::Other) {
-        stacks.retain(|stack| *stack != Stack::Other);
+    if !Stack::OTHER
+        .iter()
+        .any(|other| arguments.stacks.contains(other))
+    {
+        stacks.retain(|stack| !Stack::OTHER.contains(stack));
         stacks.extend(arguments.with.is_some().then_some(Stack::Other));
     }
     stacks
@@ -380,8 +396,7 @@ fn programs(arguments: &Arguments) -> anyhow::Result<Programs> {
         daemon,
         other: other.transpose()?,
         help: String::from_utf8_lossy(&help).into_owned(),
-        keepalived: if arguments.init || wanted(Stack::Keepalived) || wanted(Stack::KeepalivedFast)
-        {
+        keepalived: if arguments.init || stacks(arguments).into_iter().any(Stack::is_keepalived) {
             parts::keepalived().map_err(|error| chain(&error))
         } else {
             unwanted()

@@ -35,7 +35,7 @@ const STAGGER: Duration = Duration::from_secs(2);
 const NOTES: &str = "\
 Two holders: how long two running hosts had the VIP in the worst run, even if clients reached only one. If the leader pauses: how long both answered.
 etcd: the peak of resident memory, of the largest member.
-vip-elector uses the timing that `init` writes; vip-elector-unset sets no lock-delay. keepalived advertises every second, keepalived-fast every 100 ms.";
+vip-elector uses the timing that `init` writes; vip-elector-unset sets no lock-delay. keepalived advertises every second, keepalived-fast every 100 ms, keepalived-fastest every 10 ms.";
 
 /// Runs the fault scenarios, or the idle test with `--rest`. Returns `true` if all measurements
 /// succeeded and vip-elector passed.

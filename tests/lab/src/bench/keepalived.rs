@@ -19,6 +19,8 @@ pub(super) enum Adverts {
     Default,
     /// Every 100 ms, which needs VRRP version 3.
     Fast,
+    /// Every 10 ms, which is the shortest interval of VRRP version 3.
+    Fastest,
 }
 
 /// A VRRP instance on up to three hosts.
@@ -40,6 +42,7 @@ impl Instance<'_> {
         let timing = match self.adverts {
             Adverts::Default => "advert_int 1",
             Adverts::Fast => "version 3\n    advert_int 0.1",
+            Adverts::Fastest => "version 3\n    advert_int 0.01",
         };
         // A weight has no effect without preemption. `fall` and `rise` are the defaults of vip-elector.
         let (weight, preemption) = match self.prefers {

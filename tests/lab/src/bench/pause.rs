@@ -13,17 +13,25 @@ use crate::screen::Screen;
 /// The upper bound of the search: a pause that causes a failover with every benchmarked program.
 const TOO_LONG: Duration = Duration::from_millis(3_840);
 
-/// The resolution of the search.
-const STEP: Duration = Duration::from_millis(30);
+/// The lower bound of the search. Unplugging a host and plugging it in again takes about this long.
+const TOO_SHORT: Duration = Duration::from_millis(10);
+
+/// The number of bisections. Each takes the geometric mean of the bounds, so the resolution is 5 %
+/// of the result, with short timers as with long ones.
+const STEPS: u32 = 7;
 
 /// The number of pauses that must all cause no failover. The outcome depends on where between two
 /// heartbeats or advertisements a pause begins.
 const TRIES: u32 = 3;
 
-/// The wait after each pause, during which another host may still take the VIP, or the leader
-/// recovers.
-const REST: Duration = Duration::from_millis(2_300);
+/// The time that a new leader gets to find its voters, before it is paused.
+const WARM_UP: Duration = Duration::from_millis(2_300);
 
+/// The wait after a pause is as long as the pause, plus this. Meanwhile, another host may still
+/// take the VIP, or the leader recovers.
+const REST: Duration = Duration::from_millis(500);
+
+/// Returns the longest pause that caused no failover, or zero if every pause caused one.
 pub(super) fn measure(
     stack: Stack,
     programs: &Programs,
@@ -33,16 +41,19 @@ pub(super) fn measure(
     let setup = setup.map_err(anyhow::Error::msg)?;
     let mut cluster = setup.start().context("the cluster did not start")?;
     let start = Instant::now();
-    let (mut longest, mut too_long) = (Duration::ZERO, TOO_LONG);
-    while too_long - longest > STEP {
-        let pause = (longest + too_long) / 2;
-        let stays = rides_out(&mut cluster, pause).with_context(|| cluster.logs())?;
+    cluster.skip_first_wait(SETTLE_LIMIT)?;
+    let (mut longest, mut too_long, mut stays) = (Duration::ZERO, TOO_LONG, false);
+    for _ in 0..STEPS {
+        let pause = (longest.max(TOO_SHORT).as_secs_f64() * too_long.as_secs_f64()).sqrt();
+        let pause = Duration::from_secs_f64(pause);
+        let warm_up = if stays { Duration::ZERO } else { WARM_UP };
+        stays = rides_out(&mut cluster, warm_up, pause).with_context(|| cluster.logs())?;
         let (bound, outcome) = match stays {
             true => (&mut longest, "nothing"),
             false => (&mut too_long, "the VIP"),
         };
         *bound = pause;
-        screen.note(&format!("a pause of {pause:?} moves {outcome}"));
+        screen.note(&format!("a pause of {pause:.0?} moves {outcome}"));
     }
     let overlap = cluster.breach(start..Instant::now())?;
     ensure!(
@@ -52,14 +63,20 @@ pub(super) fn measure(
     Ok(longest)
 }
 
-fn rides_out(cluster: &mut Cluster, pause: Duration) -> anyhow::Result<bool> {
+fn rides_out(cluster: &mut Cluster, warm_up: Duration, pause: Duration) -> anyhow::Result<bool> {
     let leader = cluster.settle(SETTLE_LIMIT)?;
     let leader = make_way(cluster, RaftLeader::Elsewhere, &leader)?;
-    std::thread::sleep(REST);
+    std::thread::sleep(warm_up);
     for _ in 0..TRIES {
         let start = Instant::now();
         cluster.stun(&leader, pause)?;
-        if cluster.wait_for_successor(start, &leader, REST).is_ok() {
+        let answered = cluster.wait_for_successor(start, &leader, pause + REST);
+        // A backup of keepalived may have the VIP too briefly for the client to notice.
+        let events = cluster.addresses().events()?;
+        let mut recent = events.iter().filter(|event| event.at >= start);
+        if answered.is_ok()
+            || recent.any(|event| event.address == cluster.vip() && *event.host != *leader)
+        {
             return Ok(false);
         }
     }

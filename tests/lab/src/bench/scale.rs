@@ -2,6 +2,7 @@
 
 mod bare;
 mod carrier;
+pub(super) mod commands;
 mod figures;
 mod report;
 mod scene;

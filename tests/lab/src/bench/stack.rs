@@ -11,8 +11,14 @@ use vip_lab::cluster::{LOCAL_URL, Program, Setup, Store};
 use super::fault::Fault;
 use super::keepalived::{Adverts, Instance};
 
-/// The flags of `ours-tuned`, in addition to those of `ours`.
+/// The flags of `ours-tuned` and `other-tuned`, in addition to those of `ours`.
 const TUNED: [&str; 2] = ["--lock-delay=250ms", "--health-interval=50ms"];
+/// The flags of `ours-fastest`, in addition to those of `ours`.
+const FASTEST: [&str; 3] = [
+    "--lock-delay=100ms",
+    "--peer-interval=20ms",
+    "--health-interval=50ms",
+];
 /// The flag that makes the daemon check the service itself.
 const HEALTH_URL: &str = "--health-url";
 
@@ -26,14 +32,20 @@ pub(super) enum Stack {
     Ours,
     /// The same on etcd, whatever --store says
     OursEtcd,
-    /// vip-elector with the shortest lock-delay, 250 ms
+    /// vip-elector with a lock-delay of 250 ms
     OursTuned,
+    /// vip-elector with the shortest lock-delay, 100 ms, and a heartbeat every 20 ms
+    OursFastest,
     /// The vip-elector of --with, with every default
     Other,
+    /// The vip-elector of --with, with a lock-delay of 250 ms
+    OtherTuned,
     /// keepalived with every default
     Keepalived,
     /// keepalived with an advertisement every 100 ms
     KeepalivedFast,
+    /// keepalived with an advertisement every 10 ms
+    KeepalivedFastest,
     /// vip-manager 1.0.1, or 3.0.0 on etcd, with vip-elector to elect the leader
     VipManager,
 }
@@ -73,8 +85,19 @@ pub(super) enum Purpose {
 }
 
 impl Stack {
-    /// The vip-elector configurations, which need no other program to be installed.
+    /// The default stacks, which need no other program to be installed.
     pub(super) const OURS: [Self; 2] = [Self::Ours, Self::OursTuned];
+
+    /// The stacks that run the executable of `--with`.
+    pub(super) const OTHER: [Self; 2] = [Self::Other, Self::OtherTuned];
+
+    /// Returns whether this stack runs keepalived.
+    pub(super) fn is_keepalived(self) -> bool {
+        matches!(
+            self,
+            Self::Keepalived | Self::KeepalivedFast | Self::KeepalivedFastest
+        )
+    }
 
     /// Returns its name on the command line.
     fn name(self) -> String {
@@ -93,27 +116,23 @@ impl Stack {
 
     /// Returns its name in the results, which ends with the store if that is not Consul.
     pub(super) fn title(self, chosen: Store) -> String {
-        match (self, chosen) {
-            (Self::OursEtcd | Self::Keepalived | Self::KeepalivedFast, _) | (_, Store::Consul) => {
-                self.name()
-            }
-            (Self::Ours | Self::OursTuned | Self::Other | Self::VipManager, Store::Etcd) => {
-                format!("{}-etcd", self.name())
-            }
+        if chosen == Store::Consul || self == Self::OursEtcd || self.is_keepalived() {
+            self.name()
+        } else {
+            format!("{}-etcd", self.name())
         }
     }
 
     /// Returns whether this software guarantees that no split brain occurs.
     pub(super) fn promises(self) -> bool {
-        Self::OURS.contains(&self) || matches!(self, Self::OursEtcd | Self::Other)
+        !self.is_keepalived() && self != Self::VipManager
     }
 
     /// Returns the reason if `fault` cannot be measured with this stack.
     pub(super) fn cannot(self, fault: Fault, programs: &Programs) -> Option<String> {
-        let peer = match self {
-            Self::Ours | Self::OursEtcd | Self::OursTuned | Self::Other => None,
-            Self::Keepalived | Self::KeepalivedFast => Some("keepalived"),
-            Self::VipManager => Some("vip-manager"),
+        let peer = match self.is_keepalived() {
+            true => Some("keepalived"),
+            false => (self == Self::VipManager).then_some("vip-manager"),
         };
         match fault {
             Fault::CrashRaftLeader if programs.light => {
@@ -178,21 +197,25 @@ impl Stack {
             Purpose::Faults | Purpose::FaultsWithLocalHealth => program,
         };
         let manager = || Program::manager(&programs.daemon);
+        let other = || {
+            let other = programs.other.as_ref().map(Program::manager);
+            other.ok_or("specify its executable with --with")
+        };
         match self {
             Self::Ours | Self::OursEtcd => Ok(setup.daemon(ours(manager()))),
             Self::OursTuned => {
                 programs.know_all(&TUNED)?;
                 Ok(setup.daemon(ours(manager().args(TUNED))))
             }
-            Self::Other => {
-                let other = programs
-                    .other
-                    .as_ref()
-                    .ok_or("specify its executable with --with")?;
-                Ok(setup.daemon(ours(Program::manager(other))))
+            Self::OursFastest => {
+                programs.know_all(&FASTEST)?;
+                Ok(setup.daemon(ours(manager().args(FASTEST))))
             }
+            Self::Other => Ok(setup.daemon(ours(other()?))),
+            Self::OtherTuned => Ok(setup.daemon(ours(other()?.args(TUNED)))),
             Self::Keepalived => with_keepalived(setup, programs, Adverts::Default),
             Self::KeepalivedFast => with_keepalived(setup, programs, Adverts::Fast),
+            Self::KeepalivedFastest => with_keepalived(setup, programs, Adverts::Fastest),
             Self::VipManager => {
                 let companion = Program::new(programs.vip_manager.clone()?);
                 Ok(setup

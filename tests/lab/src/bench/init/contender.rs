@@ -47,8 +47,13 @@ impl Contender {
             }
             Stack::Keepalived => vec![Self::Keepalived(keepalived()?, Adverts::Default)],
             Stack::KeepalivedFast => vec![Self::Keepalived(keepalived()?, Adverts::Fast)],
-            Stack::OursTuned | Stack::Other | Stack::VipManager => {
-                bail!("with --init, choose --stacks from ours, keepalived and keepalived-fast")
+            Stack::KeepalivedFastest => vec![Self::Keepalived(keepalived()?, Adverts::Fastest)],
+            Stack::OursTuned
+            | Stack::OursFastest
+            | Stack::Other
+            | Stack::OtherTuned
+            | Stack::VipManager => {
+                bail!("with --init, choose --stacks from ours and the keepalived stacks")
             }
         })
     }
@@ -59,6 +64,7 @@ impl Contender {
             Self::Ours(_, LockDelay::Unset) => "vip-elector-unset",
             Self::Keepalived(_, Adverts::Default) => "keepalived",
             Self::Keepalived(_, Adverts::Fast) => "keepalived-fast",
+            Self::Keepalived(_, Adverts::Fastest) => "keepalived-fastest",
         }
     }
 
