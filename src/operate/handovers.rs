@@ -320,6 +320,7 @@ mod tests {
             witnesses: Vec::new(),
             versions: Vec::new(),
             reports: Vec::new(),
+            vip_keys: Default::default(),
             known: Vec::new(),
             members: Vec::new(),
             vips: Default::default(),

@@ -136,6 +136,7 @@ fn usual() -> GroupData {
             witnesses: Vec::new(),
             versions: Vec::new(),
             reports: Vec::new(),
+            vip_keys: Default::default(),
             known: Vec::new(),
             members: Vec::new(),
             vips: Default::default(),

@@ -27,6 +27,7 @@ use serde::{Deserialize, Serialize};
 use vip_base::calendar::rfc3339;
 use vip_core::election::candidate::{
     AddressesId, Candidate, Contact, GroupRead, KnownHost, Member, NamedVips, Request, Secret,
+    VipKeys,
 };
 use vip_core::election::lease::MAX_LOCK_DELAY;
 use vip_core::election::machine::new_addresses::HELD;
@@ -231,6 +232,7 @@ pub fn read(
         witnesses: Vec::new(),
         versions: Vec::new(),
         reports: Vec::new(),
+        vip_keys: VipKeys::default(),
         known: Vec::new(),
         members: Vec::new(),
         request: None,
@@ -238,28 +240,22 @@ pub fn read(
         voters: None,
         vips: NamedVips::default(),
     };
-    let (mut ignored, mut marks) = (Vec::new(), Vec::new());
+    let (prefix, mut ignored) = (prefix(trigger_key), Vec::new());
     for (key, entry) in entries {
-        let Some(name) = key.strip_prefix(&prefix(trigger_key)) else {
+        let Some(name) = key.strip_prefix(&prefix) else {
             continue;
         };
-        if let Err(why) = add(&mut group, &mut marks, name, entry) {
+        if let Err(why) = add(&mut group, name, entry) {
             ignored.push(format!("'{}': {why}", shorten(key.as_bytes())));
         }
     }
-    group.reports.extend(marks);
     (group, ignored)
 }
 
-/// Parses one key into `group`; `name` is relative to the trigger key. The `held/` and `removed/`
-/// keys of VIPs go into `marks` instead. Returns an error if the key is malformed, or if there are
-/// too many keys of its kind.
-fn add(
-    group: &mut GroupRead,
-    marks: &mut Vec<(String, Arc<[u8]>)>,
-    name: &str,
-    entry: Entry,
-) -> Result<(), String> {
+/// Parses one key into `group`; `name` is relative to the trigger key. Returns an error if the key
+/// is malformed, or if there are too many keys of its kind.
+fn add(group: &mut GroupRead, name: &str, entry: Entry) -> Result<(), String> {
+    let vip = |text: &str| text.parse::<IpAddr>().map_err(|why| why.to_string());
     if name == SWITCHOVER {
         group.request = Some(request(&entry)?);
     } else if name == VOTERS {
@@ -299,14 +295,13 @@ fn add(
         {
             group.reports.push((value.to_owned(), entry.value.into()));
         }
-    } else if let Some(address) = name.strip_prefix(REMOVED).or(name.strip_prefix(HELD)) {
-        // These keys record which VIPs the group serves or has removed. Ignoring one could let a
-        // host add a VIP that it must not add. So their number has no limit, except for the size of
-        // the response.
-        address.parse::<IpAddr>().map_err(|why| why.to_string())?;
-        // Keep at most one byte, since it only matters whether the key is empty.
-        let content = entry.value.iter().take(1).copied().collect();
-        marks.push((name.to_owned(), content));
+    } else if let Some(address) = name.strip_prefix(HELD) {
+        // Ignoring a VIP record or a tombstone could let a host add a VIP that it must not add. So
+        // their number has no limit, except for the size of the response.
+        let is_held = !entry.value.is_empty();
+        group.vip_keys.records.insert(vip(address)?, is_held);
+    } else if let Some(address) = name.strip_prefix(REMOVED) {
+        group.vip_keys.tombstones.insert(vip(address)?);
     } else if let Some(value) = name.strip_prefix(DRAIN) {
         group.drained.push(trigger_value(value)?.to_owned());
     }

@@ -148,6 +148,7 @@ impl SnapshotBuilder {
             witnesses: Vec::new(),
             versions: Vec::new(),
             reports: ready.iter().map(report).collect(),
+            vip_keys: Default::default(),
             known: Vec::new(),
             members: Vec::new(),
             vips: Default::default(),

@@ -214,6 +214,7 @@ async fn handover_is_a_single_consul_transaction() {
             witnesses: Vec::new(),
             versions: vec![(s2.clone(), env!("CARGO_PKG_VERSION").to_owned())],
             reports: Vec::new(),
+            vip_keys: Default::default(),
             known: Vec::new(),
             members: Vec::new(),
             vips: Default::default(),

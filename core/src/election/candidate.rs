@@ -1,6 +1,7 @@
 //! Pure: the keys in the store with which a group's hosts advertise themselves. They use the lock's
 //! key (the trigger key) as their prefix.
 
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -126,21 +127,26 @@ pub struct GroupRead {
     /// The version of vip-elector in each candidate's and witness's entry that has one, by session.
     /// The text is not validated, and the election does not use it.
     pub versions: Vec<(SessionId, String)>,
-    /// The keys that are passed on unparsed, as pairs of a name and the raw content:
-    ///
-    /// - `HOST`: the status report that a host publishes under `<trigger key>/reports/HOST`. The
-    ///   election does not use these reports.
-    /// - `held/<IP>`: records whether the group serves this VIP.
-    /// - `removed/<IP>`: records that an operator has removed this VIP.
-    ///
-    /// The names cannot clash, because a host's name contains no slash.
+    /// The status reports from the keys `<trigger key>/reports/<trigger value>`, as pairs of a
+    /// trigger value and the unparsed content. The election does not use these reports.
     pub reports: Vec<(String, Arc<[u8]>)>,
+    /// Which VIPs the group serves, and which ones an operator has removed.
+    pub vip_keys: VipKeys,
 }
 
 impl GroupRead {
     /// The maximum number of candidates that are read per group. The same limit applies to
     /// witnesses.
     pub const MAX_CANDIDATES: usize = 256;
+}
+
+/// The keys that the store has for individual VIPs of a group.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct VipKeys {
+    /// Whether the group serves each VIP that has a VIP record, the key `<trigger key>/held/<IP>`.
+    pub records: BTreeMap<IpAddr, bool>,
+    /// The VIPs that an operator has removed, from the keys `<trigger key>/removed/<IP>`.
+    pub tombstones: BTreeSet<IpAddr>,
 }
 
 /// The VIPs with which the hosts of a group are configured, according to the store.

@@ -25,6 +25,7 @@ fn entries(ready: &[&str], drained: &[&str]) -> GroupRead {
         witnesses: Vec::new(),
         versions: Vec::new(),
         reports: Vec::new(),
+        vip_keys: Default::default(),
         known: Vec::new(),
         members: Vec::new(),
         vips: Default::default(),

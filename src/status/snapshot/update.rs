@@ -77,7 +77,7 @@ impl Snapshot {
     }
 
     /// Saves a new read of the group's keys in the store. Returns true if a host's status report,
-    /// or the list of the group's hosts, differs from the previous read.
+    /// the list of the group's hosts, a VIP record or a tombstone differs from the previous read.
     fn record_entries(&mut self, group: &GroupRead) -> bool {
         self.candidates = Some(group.candidates.len());
         let ready = group.candidates.iter();
@@ -89,7 +89,11 @@ impl Snapshot {
         if before.as_ref().map(|before| &before.reports) != Some(&group.reports) {
             self.network_reports = Arc::new(self.parse_network_reports(group));
         }
-        before.is_some_and(|before| before.reports != group.reports || before.known != group.known)
+        before.is_some_and(|before| {
+            before.reports != group.reports
+                || before.known != group.known
+                || before.vip_keys != group.vip_keys
+        })
     }
 
     /// Records how long a request took.

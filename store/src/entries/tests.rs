@@ -86,6 +86,7 @@ fn candidate_entry_round_trips() {
                 witnesses: Vec::new(),
                 versions: vec![(own, env!("CARGO_PKG_VERSION").to_owned())],
                 reports: Vec::new(),
+                vip_keys: Default::default(),
                 known: Vec::new(),
                 members: Vec::new(),
                 vips: Default::default(),

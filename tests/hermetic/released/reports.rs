@@ -31,9 +31,7 @@ fn reports_of_every_release_keep_all_fields() {
     ];
     for (release, file, count, pointer, expected) in samples {
         let keys = Keys::load(release, file);
-        // The keys below `held/` and `removed/` are returned with the reports.
-        let mut stored = keys.group().reports;
-        stored.retain(|(name, _)| !name.contains('/'));
+        let stored = keys.group().reports;
         assert_eq!(stored.len(), count, "{release:?} {file}");
         let reports = stored.iter().map(|(host, bytes)| {
             let report: HostReport = assert_read_whole(&serde_json::from_slice(bytes).unwrap());

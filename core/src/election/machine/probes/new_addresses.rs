@@ -12,7 +12,7 @@
 //! Invariant: the wait for a new VIP ends only after an unanswered probe, or when a record or the
 //! leader shows that the group serves the VIP.
 
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::string::ToString;
 use alloc::sync::Arc;
@@ -31,15 +31,12 @@ use crate::election::time::Timestamp;
 /// The prefix of the keys that record which VIPs the group serves. Each VIP has the key `held/<IP>`
 /// below the lock's key. Its value is non-empty if the group serves the VIP, and empty if it does
 /// not.
-///
-/// The field `GroupRead::reports` contains these keys, along with [those for VIPs that an operator
-/// has removed](crate::election::machine::removed::REMOVED).
 pub const HELD: &str = "held/";
 
 /// Returns whether the VIP record in `read` shows that the group serves `address`. Returns `None`
 /// if the VIP has no record.
 pub fn was_held(read: &GroupRead, address: IpAddr) -> Option<bool> {
-    records(read).find_map(|(recorded, is_held)| (recorded == address).then_some(is_held))
+    read.vip_keys.records.get(&address).copied()
 }
 
 /// Returns whether `address` is new to the group. A VIP is new unless the store shows that the
@@ -51,13 +48,7 @@ pub fn is_new(read: &GroupRead, address: IpAddr) -> bool {
 
 /// Returns whether the group has any key below [`HELD`].
 pub fn has_records(read: &GroupRead) -> bool {
-    records(read).next().is_some()
-}
-
-fn records(read: &GroupRead) -> impl Iterator<Item = (IpAddr, bool)> {
-    read.reports.iter().filter_map(|(name, content)| {
-        Some((name.strip_prefix(HELD)?.parse().ok()?, !content.is_empty()))
-    })
+    !read.vip_keys.records.is_empty()
 }
 
 /// How a host verifies that a newly configured VIP is unused before adding it. Once a machine has
@@ -185,17 +176,22 @@ impl NewAddressWait {
         if self.check.is_none() || own.is_empty() {
             return;
         }
-        let others = records(read).filter(|(address, is_held)| *is_held && !own.contains(address));
-        let others = Vec::from_iter(others.map(|(address, _)| address));
-        self.new.unserved.retain(|address| others.contains(address));
-        self.recorded_for_others = Some(others);
-        // A new group records its VIPs in the store one by one, so the first record would make its
-        // other VIPs look newly added. Prevent that by setting `leader_vips` to the empty list. In
+        let mut others = read.vip_keys.records.clone();
+        for address in own {
+            others.remove(address);
+        }
+        others.retain(|_, is_held| *is_held);
+        self.new
+            .unserved
+            .retain(|address| others.contains_key(address));
+        self.recorded_for_others = Some(others.into_keys().collect());
+        // A new group may record its VIPs in several writes, and the first one would make its other
+        // VIPs look newly added. Prevent that by setting `leader_vips` to the empty list. In
         // `SingleProbe` mode, a missing record alone then does not make a VIP new.
         if self.records.is_none() && !has_records(read) {
             self.leader_vips.get_or_insert_default();
         }
-        self.records = Some(records(read).collect());
+        self.records = Some(read.vip_keys.records.clone());
         self.usable = own
             .iter()
             .copied()
@@ -326,13 +322,17 @@ impl NewAddressWait {
     fn set_new(&mut self, all: Vec<IpAddr>) {
         // Keep the replies for VIPs that are still new. Otherwise a change to another VIP would
         // shorten their wait.
-        self.taken.retain(|address| all.contains(address));
+        let (before, after) = (
+            BTreeSet::from_iter(&self.new.all),
+            BTreeSet::from_iter(&all),
+        );
+        self.taken.retain(|address| after.contains(address));
         self.answered = self.answered.filter(|_| !self.taken.is_empty());
-        let is_restarted =
-            !self.is_single_probe() || all.iter().any(|address| !self.new.all.contains(address));
+        let is_restarted = !self.is_single_probe() || !after.is_subset(&before);
         let new = &mut self.new;
-        new.occupant.take_if(|found| !all.contains(&found.address));
-        new.awaited.retain(|address| all.contains(address));
+        new.occupant
+            .take_if(|found| !after.contains(&found.address));
+        new.awaited.retain(|address| after.contains(address));
         if is_restarted {
             (new.awaited, new.silent_since) = (all.clone(), None);
             (self.due, self.probed_at) = (None, None);
@@ -383,7 +383,7 @@ mod tests {
     #[test]
     fn new_vip_is_held_back_until_probes_stay_unanswered() {
         let mut read = group_read(Vec::new());
-        read.reports.push((format!("{HELD}192.0.2.11"), [1].into()));
+        read.vip_keys.records.insert([192, 0, 2, 11].into(), true);
         let mut wait = NewAddressWait::new(Some(NewAddressCheck::FullWait));
         wait.record_read(&read, &[OCCUPANT.address]);
         for (millis, is_blocked) in [(0, true), (12_000, true), (24_000, false)] {

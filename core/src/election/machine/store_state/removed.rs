@@ -19,17 +19,11 @@ use crate::election::target::Blocker;
 
 /// The key prefix, below the group's lock key, for tombstones. A tombstone is a key that says that
 /// an operator has removed one VIP from the group.
-///
-/// [`GroupRead`] has no separate field for tombstones. They appear in its `reports` list, which is
-/// otherwise indexed by host name, under names such as `removed/192.0.2.10`. Host names contain no
-/// slash, so the two cannot collide.
 pub const REMOVED: &str = "removed/";
 
 /// Returns whether `read` has a tombstone for the VIP `address`.
 pub fn is_removed(read: &GroupRead, address: IpAddr) -> bool {
-    let names = read.reports.iter().map(|(name, _)| name);
-    let mut marks = names.filter_map(|name| name.strip_prefix(REMOVED));
-    marks.any(|mark| mark.parse() == Ok(address))
+    read.vip_keys.tombstones.contains(&address)
 }
 
 /// Returns this host's VIPs that have a tombstone, and so must not be added. Returns `None` until
@@ -90,8 +84,7 @@ mod tests {
     fn host_cannot_lead_if_all_its_vips_are_marked_as_removed() {
         let (removed, other) = (OCCUPANT.address, IpAddr::from([192, 0, 2, 11]));
         let mut read = group_read(Vec::new());
-        read.reports
-            .push((format!("{REMOVED}{removed}"), [].into()));
+        read.vip_keys.tombstones.insert(removed);
         let partly = Tombstones::new(&read, &[removed, other]);
         assert_eq!(
             (partly.addresses(), partly.blocker()),

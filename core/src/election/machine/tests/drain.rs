@@ -205,6 +205,7 @@ fn switchover_to_drained_host_is_refused_with_reason() {
         witnesses: Vec::new(),
         versions: Vec::new(),
         reports: Vec::new(),
+        vip_keys: Default::default(),
         known: Vec::new(),
         members: Vec::new(),
         vips: Default::default(),

@@ -50,6 +50,7 @@ pub(crate) fn group_read(candidates: Vec<Candidate>) -> GroupRead {
         witnesses: Vec::new(),
         versions: Vec::new(),
         reports: Vec::new(),
+        vip_keys: Default::default(),
         known: Vec::new(),
         members: Vec::new(),
         vips: Default::default(),

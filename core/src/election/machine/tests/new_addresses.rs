@@ -4,6 +4,7 @@ use super::agreement::{group, vips};
 use super::removed::{show_keys, with_free_lock};
 use super::vouching::vouching;
 use super::*;
+use crate::election::candidate::VipKeys;
 use crate::election::machine::new_addresses::NewAddressWait;
 use crate::election::machine::new_addresses::{NewAddressCheck, ProbeReply, ReplySource};
 use crate::election::status::Occupant;
@@ -13,15 +14,29 @@ const SERVER: Occupant = Occupant {
     mac: [2; 6],
 };
 
+/// The last octet of a VIP, and whether its record in the store shows that the group serves it.
+type Record = (u8, bool);
+
+/// Returns these VIP records, and a tombstone for each last octet in `removed`.
+fn keys(records: &[Record], removed: &[u8]) -> VipKeys {
+    let vip = |last: &u8| [10, 0, 0, *last].into();
+    VipKeys {
+        records: records
+            .iter()
+            .map(|(last, is_held)| (vip(last), *is_held))
+            .collect(),
+        tombstones: removed.iter().map(vip).collect(),
+    }
+}
+
 /// Returns a host with the VIPs 10.0.0.1 and 10.0.0.2 that has read `keys`. With `waits`, a new VIP
 /// needs the full wait of a first leader.
-fn host(waits: bool, keys: &[(&str, &str)]) -> Bench {
+fn host(waits: bool, keys: VipKeys) -> Bench {
     let mut bench = with_free_lock();
     if waits {
         bench.machine.core.new_addresses = NewAddressWait::new(Some(NewAddressCheck::FullWait));
     }
-    let key = |(name, content): &(&str, &str)| ((*name).into(), content.as_bytes().into());
-    show_keys(&mut bench, 6, keys.iter().map(key).collect());
+    show_keys(&mut bench, 6, keys);
     bench
 }
 
@@ -58,15 +73,15 @@ fn time_until_free(bench: &mut Bench) -> Duration {
 #[test]
 fn vip_missing_from_groups_stored_vip_list_is_treated_as_new() {
     for (waits, keys, new) in [
-        (true, &[][..], 0),
-        (true, &[("held/10.0.0.1", "y"), ("held/10.0.0.2", "y")], 0),
-        (true, &[("held/10.0.0.1", "y"), ("removed/10.0.0.2", "")], 0),
-        (true, &[("held/10.0.0.1", "y")], 1),
-        (true, &[("held/10.0.0.1", "y"), ("held/10.0.0.2", "")], 1),
-        (true, &[("held/10.0.0.9", "y")], 2),
-        (false, &[("held/10.0.0.9", "y")], 0),
+        (true, keys(&[], &[]), 0),
+        (true, keys(&[(1, true), (2, true)], &[]), 0),
+        (true, keys(&[(1, true)], &[2]), 0),
+        (true, keys(&[(1, true)], &[]), 1),
+        (true, keys(&[(1, true), (2, false)], &[]), 1),
+        (true, keys(&[(9, true)], &[]), 2),
+        (false, keys(&[(9, true)], &[]), 0),
     ] {
-        let bench = host(waits, keys);
+        let bench = host(waits, keys.clone());
         assert_eq!(awaited(&bench), new, "{keys:?}");
         assert_eq!(bench.has_request(Kind::Acquire), new < 2, "{keys:?}");
     }
@@ -74,7 +89,7 @@ fn vip_missing_from_groups_stored_vip_list_is_treated_as_new() {
 
 #[test]
 fn host_whose_vips_are_all_new_cannot_lead_until_probes_show_them_unused() {
-    let mut bench = host(true, &[("held/10.0.0.9", "y"), ("removed/10.0.0.1", "")]);
+    let mut bench = host(true, keys(&[(9, true)], &[1]));
     assert!(bench.machine.status().blocker.is_some());
     assert!(time_until_free(&mut bench) > T * 2 + D);
     assert_eq!(bench.machine.status().blocker, None);
@@ -82,7 +97,7 @@ fn host_whose_vips_are_all_new_cannot_lead_until_probes_show_them_unused() {
 
 #[test]
 fn conflict_check_for_new_vip_restarts_when_another_machine_answers() {
-    let mut bench = host(true, &[("held/10.0.0.9", "y")]);
+    let mut bench = host(true, keys(&[(9, true)], &[]));
     time_until_free(&mut bench);
     probe(&mut bench, Some(SERVER));
     assert_eq!(bench.machine.new_addresses().occupant, Some(SERVER));
@@ -95,7 +110,7 @@ fn conflict_check_for_new_vip_restarts_when_another_machine_answers() {
 
 #[test]
 fn wait_for_new_vip_restarts_when_interface_loses_carrier() {
-    let mut bench = host(true, &[("held/10.0.0.9", "y")]);
+    let mut bench = host(true, keys(&[(9, true)], &[]));
     time_until_free(&mut bench);
     bench.blocked();
     assert_eq!(awaited(&bench), 2);
@@ -104,56 +119,33 @@ fn wait_for_new_vip_restarts_when_interface_loses_carrier() {
 
 #[test]
 fn leader_clears_record_of_obsolete_vip_only_once() {
-    let keys = |more: &[(&str, &str)]| {
-        let all = [("held/10.0.0.1", "y"), ("held/10.0.0.2", "y")];
-        let key = |(name, content): &(&str, &str)| ((*name).into(), content.as_bytes().into());
-        all.iter().chain(more).map(key).collect()
-    };
+    let with_own = |more: &[Record]| keys(&[&[(1, true), (2, true)], more].concat(), &[]);
     let unserved = |bench: &Bench| bench.machine.new_addresses().unserved.len();
-    let mut bench = host(true, &[]);
-    show_keys(
-        &mut bench,
-        7,
-        keys(&[("held/10.0.0.8", "y"), ("held/10.0.0.9", "y")]),
-    );
+    let mut bench = host(true, keys(&[], &[]));
+    show_keys(&mut bench, 7, with_own(&[(8, true), (9, true)]));
     bench.answer(Kind::Acquire, Ok(Answer::Done));
     assert_eq!(unserved(&bench), 0, "its own addresses are not up yet");
     bench.on();
     assert_eq!(unserved(&bench), 2);
-    show_keys(
-        &mut bench,
-        8,
-        keys(&[("held/10.0.0.8", ""), ("held/10.0.0.9", "y")]),
-    );
+    show_keys(&mut bench, 8, with_own(&[(8, false), (9, true)]));
     assert_eq!(unserved(&bench), 1);
     // An operator has written the record of 10.0.0.8 again, to end a standby's wait. The leader
     // must not clear it a second time.
-    show_keys(
-        &mut bench,
-        9,
-        keys(&[("held/10.0.0.8", "y"), ("held/10.0.0.9", "")]),
-    );
+    show_keys(&mut bench, 9, with_own(&[(8, true), (9, false)]));
     assert_eq!(unserved(&bench), 0);
 }
 
 #[test]
 fn unrelated_store_update_does_not_shorten_backoff_after_address_conflict() {
-    let mut bench = host(true, &[("held/10.0.0.1", "y")]);
+    let mut bench = host(true, keys(&[(1, true)], &[]));
     for _ in 0..5 {
         probe(&mut bench, Some(SERVER));
     }
     let needed = bench.machine.new_addresses().needed_silence;
     assert!(needed > (T * 2 + D) * 2);
-    show_keys(
-        &mut bench,
-        7,
-        vec![("held/10.0.0.1".into(), Arc::default())],
-    );
+    show_keys(&mut bench, 7, keys(&[(1, false)], &[]));
     assert!(time_until_free(&mut bench) >= needed);
 }
-
-/// The last octet of a VIP, and whether its record in the store shows that the group serves it.
-type Record = (u8, bool);
 
 /// Returns a standby without `machine-file` that is configured with the VIPs 10.0.0.1 and 10.0.0.2.
 fn plain_standby(leader: Option<&[u8]>, records: &[Record]) -> Bench {
@@ -171,11 +163,7 @@ fn plain_standby(leader: Option<&[u8]>, records: &[Record]) -> Bench {
 /// candidate entry, if there is a leader.
 fn show_group(bench: &mut Bench, index: u64, leader: Option<&[u8]>, records: &[Record]) {
     let mut read = group(index, leader.map(|vips| ("theirs", vips)).as_slice());
-    let key = |&(last, is_held): &Record| {
-        let content: &[u8] = if is_held { b"held" } else { b"" };
-        (format!("held/10.0.0.{last}"), content.into())
-    };
-    read.reports = records.iter().map(key).collect();
+    read.vip_keys = keys(records, &[]);
     bench.advance(ms(200));
     bench.answer(Kind::WatchGroup, Ok(Answer::Group(read)));
 }

@@ -100,6 +100,7 @@ fn answer(call: &Call, index: u64, choice: u8) -> Result<Answer, Failure> {
             witnesses: Vec::new(),
             versions: Vec::new(),
             reports: Vec::new(),
+            vip_keys: Default::default(),
             known: Vec::new(),
             members: Vec::new(),
             vips: Default::default(),

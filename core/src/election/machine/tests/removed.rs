@@ -4,7 +4,7 @@
 use super::takeover::options;
 use super::vouching::{NUMBER, listing};
 use super::*;
-use crate::election::candidate::GroupRead;
+use crate::election::candidate::{GroupRead, VipKeys};
 
 fn host(previous_session: PreviousSession) -> Bench {
     let vips = [1, 2].map(|last| [10, 0, 0, last].into()).into();
@@ -37,15 +37,19 @@ fn answer_next_read(bench: &mut Bench, answer: Result<Answer, Failure>) {
 }
 
 fn show_marks(bench: &mut Bench, index: u64, last_bytes: &[u8]) {
-    let mark = |last| (format!("removed/10.0.0.{last}"), Arc::default());
-    show_keys(bench, index, last_bytes.iter().map(mark).collect());
+    let removed = last_bytes.iter().map(|last| [10, 0, 0, *last].into());
+    let vip_keys = VipKeys {
+        tombstones: removed.collect(),
+        ..VipKeys::default()
+    };
+    show_keys(bench, index, vip_keys);
 }
 
-pub(super) fn show_keys(bench: &mut Bench, index: u64, reports: Vec<(String, Arc<[u8]>)>) {
+pub(super) fn show_keys(bench: &mut Bench, index: u64, vip_keys: VipKeys) {
     let read = GroupRead {
         voters: None,
         candidates: Vec::new(),
-        reports,
+        vip_keys,
         ..listing(index, NUMBER, &[], D)
     };
     answer_next_read(bench, Ok(Answer::Group(read)));

@@ -428,6 +428,7 @@ pub(super) fn listing(
         witnesses: Vec::new(),
         versions: Vec::new(),
         reports: Vec::new(),
+        vip_keys: Default::default(),
         known: Vec::new(),
         members: Vec::new(),
         vips: Default::default(),
