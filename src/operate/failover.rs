@@ -197,12 +197,10 @@ impl<S: Admin> Operator<'_, S> {
     /// Records in the store that the new `vips` belong to `group`. The lock is not touched, so the
     /// group's other VIPs stay where they are.
     async fn record(&self, group: &str, vips: &[VirtualIp]) -> Result<(), Failure> {
-        for vip in vips {
-            self.store()
-                .set_held(group, vip.address, true, REQUEST_TIMEOUT)
-                .await?;
-        }
-        Ok(())
+        let addresses = Vec::from_iter(vips.iter().map(|vip| vip.address));
+        self.store()
+            .set_held(group, &addresses, true, REQUEST_TIMEOUT)
+            .await
     }
 
     /// Waits until each of `groups` has a leader or the time limit expires, and returns one output

@@ -109,7 +109,7 @@ async fn change(
         // again, record in the store that this group does not serve it. The VIP then counts as
         // newly configured, which makes the daemons probe whether it is free.
         store
-            .set_held(group, address, false, REQUEST_TIMEOUT)
+            .set_held(group, &[address], false, REQUEST_TIMEOUT)
             .await?;
         store
             .write_or_delete(group, &tombstone_key, None, REQUEST_TIMEOUT)

@@ -20,8 +20,8 @@ pub use self::group::{Attribution, GroupEntries, GroupState, Ownership, RegularK
 pub(crate) use self::hosts::service_id;
 pub use self::hosts::{Check, CheckState, Instance, LIVENESS_SERVICE, READ_SESSIONS, Session};
 use crate::entries::{
-    HOST_DRAINS, describe_known, drain_key, held_key, host_drain_key, known_key, report_key,
-    request_key, requester_key,
+    HOST_DRAINS, describe_known, drain_key, host_drain_key, known_key, report_key, request_key,
+    requester_key,
 };
 use crate::explanation::unavailable;
 use crate::servers::{Servers, StoreHealth};
@@ -324,21 +324,19 @@ pub trait Admin {
         edit_all(self, &format!("change {key}"), &[edit], timeout).await
     }
 
-    /// Records whether a group serves a VIP.
+    /// Records whether a group serves the VIPs `addresses`. After a failure, only some of the
+    /// records may be written.
     async fn set_held(
         &self,
         group: &str,
-        address: IpAddr,
+        addresses: &[IpAddr],
         is_held: bool,
         timeout: Duration,
     ) -> Result<(), Failure> {
-        // If the group no longer serves the VIP, empty the VIP's `held/` key instead of deleting
-        // it. Hosts treat a VIP without a `held/` key as newly configured, but only if the group
-        // has at least one `held/` key. Deleting the last one would turn that detection off.
-        let content: &[u8] = if is_held { b"held" } else { b"" };
-        let key = held_key(group, address);
-        self.write_or_delete(group, &key, Some(content), timeout)
-            .await
+        let record = |address: &IpAddr| Edit::vip_record(group, *address, is_held);
+        let edits = Vec::from_iter(addresses.iter().map(record));
+        let activity = format!("record which VIPs {group} serves");
+        edit_all(self, &activity, &edits, timeout).await
     }
 
     /// Forces a failover in each group, so that hosts wait only for the lock-delay before they take

@@ -1,6 +1,9 @@
 //! Pure: describes writes to keys other than the lock, such as drains and switchover requests.
 
+use std::net::IpAddr;
+
 use crate::admin::Attribution;
+use crate::entries::held_key;
 
 /// A write or deletion of one key. Each store translates it into a transaction.
 #[derive(Clone, Debug)]
@@ -38,6 +41,15 @@ impl<'a> Edit<'a> {
             content: Some(content.into()),
             ..Self::delete(scope, key)
         }
+    }
+
+    /// Returns a write of the VIP record that says whether `group` serves `address`.
+    pub fn vip_record(group: &'a str, address: IpAddr, is_held: bool) -> Self {
+        // If the group no longer serves the VIP, empty the VIP's `held/` key instead of deleting
+        // it. Hosts treat a VIP without a `held/` key as newly configured, but only if the group
+        // has at least one `held/` key. Deleting the last one would turn that detection off.
+        let content = if is_held { "held" } else { "" };
+        Self::put(group, held_key(group, address), content)
     }
 
     /// Returns a write that creates the drain key of `host`, which bars the host from leading.
