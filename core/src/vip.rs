@@ -1,7 +1,7 @@
 //! Pure: decides when to add, refresh, remove, announce and probe the virtual IPs (VIPs) of a
 //! group.
 
-pub(crate) mod aggregate;
+pub mod aggregate;
 pub mod announce;
 pub mod carrier;
 pub mod conflict;

@@ -1,6 +1,6 @@
 //! Pure: the links and addresses of a network namespace, built up from the kernel's messages.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::time::SystemTime;
 
@@ -24,6 +24,8 @@ pub struct Tables {
     /// The addresses that we own, each with its creation time. The protocol ID alone is not enough,
     /// because it is cleared when another program modifies the address.
     own: BTreeMap<AddressKey, Option<u32>>,
+    /// The addresses for which [`Address::is_ours`] is false.
+    foreign: BTreeSet<AddressKey>,
     /// When each address with a short lifetime was last refreshed, according to the last dump; see
     /// [`Self::leased_at`].
     leases: BTreeMap<AddressKey, SystemTime>,
@@ -54,6 +56,14 @@ impl Tables {
     pub fn addresses(&self, index: u32) -> impl Iterator<Item = &Address> {
         let of_link = AddressKey::first(index)..AddressKey::first(index.saturating_add(1));
         self.addresses.range(of_link).map(|(_, address)| address)
+    }
+
+    /// Returns the addresses of an interface for which [`Address::is_ours`] is false. The cost does
+    /// not depend on the number of VIPs on the interface.
+    pub fn foreign_addresses(&self, index: u32) -> impl Iterator<Item = &Address> {
+        let of_link = AddressKey::first(index)..AddressKey::first(index.saturating_add(1));
+        let keys = self.foreign.range(of_link);
+        keys.filter_map(|key| self.addresses.get(key))
     }
 
     /// Returns all entries of one address on an interface. They differ in their prefix length or
@@ -148,6 +158,7 @@ impl Tables {
         if let Some(address) = self.addresses.get_mut(&key) {
             address.protocol = Some(PROTOCOL_ID);
             self.own.insert(key, address.created);
+            self.foreign.remove(&key);
         }
     }
 
@@ -198,6 +209,7 @@ impl Tables {
                 self.links.remove(&index)?;
                 self.addresses.retain(|key, _| key.index != index);
                 self.own.retain(|key, _| key.index != index);
+                self.foreign.retain(|key| key.index != index);
                 self.numbers.retain(|key, _| key.index != index);
                 Some(Touched::Interface(names))
             }
@@ -206,8 +218,10 @@ impl Tables {
                 if address.is_ours() || self.was_ours(&key, &address) {
                     address.protocol = Some(PROTOCOL_ID);
                     self.own.insert(key, address.created);
+                    self.foreign.remove(&key);
                 } else {
                     self.own.remove(&key);
+                    self.foreign.insert(key);
                 }
                 let is_unchanged = |old: &Address| old.is_like(&address);
                 let quiet = self.addresses.get(&key).is_some_and(is_unchanged);
@@ -223,6 +237,7 @@ impl Tables {
                     *duplicates = duplicates.wrapping_add(1);
                 }
                 self.own.remove(&key);
+                self.foreign.remove(&key);
                 self.addresses.remove(&key)?;
                 self.numbers.remove(&key);
                 Some(Touched::Address(key))

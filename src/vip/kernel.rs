@@ -140,10 +140,10 @@ impl LinkKernel {
         let link = tables.link(&self.vip.interface);
         let mut all = link
             .into_iter()
-            .flat_map(|link| tables.addresses(link.index));
+            .flat_map(|link| tables.foreign_addresses(link.index));
         all.any(|own| {
             let is_sibling = own.address != vip && own.address.is_ipv4() == vip.is_ipv4();
-            is_sibling && !own.is_ours() && own.outlasts_leases()
+            is_sibling && own.outlasts_leases()
         })
     }
 

@@ -31,7 +31,7 @@ pub(crate) fn goes_by_gateway(
     let network = Vip::new(vip.address, vip.prefix);
     let is_single = |own: &Address| own.prefix == single && !is_ours(own);
     let mut own = tables
-        .addresses(link.index)
+        .foreign_addresses(link.index)
         .filter(|own| own.address != vip.address && is_single(own));
     own.any(|own| network.is_some_and(|network| covers(network, own.address)))
 }

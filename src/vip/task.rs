@@ -21,6 +21,7 @@ use vip_base::clock::Clock;
 use vip_base::lock::lock;
 use vip_core::election::target::{DesiredVipState, VipReport, VipTarget};
 use vip_core::election::time::Timestamp;
+use vip_core::vip::aggregate::VipReports;
 use vip_core::vip::announce::Announcing;
 use vip_core::vip::other_machines::{OtherMachines, leads};
 use vip_core::vip::reconcile::{Next, Observed, OwnAddress, Reconciler, Step};
@@ -109,7 +110,7 @@ pub async fn run<K: Kernel, C: Clock>(
         });
     let hands: Vec<_> = hands.collect();
     let mut task = Task {
-        reports: vec![None; hands.len()],
+        reports: VipReports::new(hands.len()),
         addresses: hands,
         permit: AddPermit::new(permits),
         others,
@@ -163,8 +164,7 @@ type Newest<'a> = &'a (dyn Fn() -> DesiredVipState + Sync);
 
 struct Task<K> {
     addresses: Vec<ManagedAddress<K>>,
-    /// The last report for each VIP.
-    reports: Vec<Option<VipReport>>,
+    reports: VipReports,
     permit: AddPermit,
     others: Arc<Mutex<OtherMachines>>,
     duplicates: Option<Box<DuplicateWatch>>,
@@ -185,12 +185,12 @@ impl<K: Kernel> Task<K> {
         if let Some(duplicates) = &mut self.duplicates {
             duplicates.follow(leads(&desired()));
         }
-        let before = self.is_blocked();
+        let before = self.reports.is_blocked();
         let mut wake_at = self.round(clock, link, desired).await;
         // If one VIP cannot be added, for example because its interface is down, that can change
         // the desired state of the group's other VIPs. Some of them were already processed, so
         // process all of them again.
-        if before || self.is_blocked() {
+        if before || self.reports.is_blocked() {
             wake_at = self.round(clock, link, desired).await;
         }
         self.permit.end_pass();
@@ -204,11 +204,6 @@ impl<K: Kernel> Task<K> {
             });
         }
         wake_at
-    }
-
-    fn is_blocked(&self) -> bool {
-        let mut known = self.reports.iter().flatten();
-        known.any(|report| report.blocker.is_some())
     }
 
     /// Reconciles each VIP in turn. Returns the earliest time at which one needs attention again.
@@ -227,8 +222,8 @@ impl<K: Kernel> Task<K> {
             let (report, at) = self.addresses[number]
                 .pass(clock, link, &own, &mut self.permit)
                 .await;
-            if report.is_some() {
-                self.reports[number] = report;
+            if let Some(report) = report {
+                self.reports.set(number, report);
             }
             wake_at = [wake_at, at].into_iter().flatten().min();
         }

@@ -15,15 +15,59 @@
 //! - `version` is the lowest version of all reports, so a desired state is acknowledged only when
 //!   it has been applied to every VIP.
 //!
-//! While one VIP is blocked, [`desired_state_for`] has the others removed, even before the election knows
-//! of the blocker. Each VIP's [`Reconciler`] thus receives either the election's desired state or
-//! `Absent`, so no VIP stays up for longer than the election allows. Nor does a VIP stay down
-//! because of an outdated report for another VIP: each report is kept until the next one, and each
-//! reconciler wakes by itself when its blocker may have cleared.
+//! While one VIP is blocked, `desired_state_for` has the others removed, even before the election
+//! knows of the blocker. Each VIP's [`Reconciler`] thus receives either the election's desired
+//! state or `Absent`, so no VIP stays up for longer than the election allows. Nor does a VIP stay
+//! down because of an outdated report for another VIP: each report is kept until the next one, and
+//! each reconciler wakes by itself when its blocker may have cleared.
 //!
 //! [`Reconciler`]: crate::vip::reconcile::Reconciler
 
+use alloc::collections::BTreeSet;
+use alloc::vec::Vec;
+use core::ops::Deref;
+
 use crate::election::target::{DesiredVipState, VipReport, VipTarget};
+
+/// The last report of each of a group's VIPs, by the VIP's index; `None` before its first report.
+#[derive(Clone, Debug)]
+pub struct VipReports {
+    last: Vec<Option<VipReport>>,
+    /// The indexes of the VIPs whose last report has a blocker.
+    blocked: BTreeSet<usize>,
+}
+
+impl VipReports {
+    /// Returns the state of `count` VIPs that have no report yet.
+    pub fn new(count: usize) -> Self {
+        Self {
+            last: alloc::vec![None; count],
+            blocked: BTreeSet::new(),
+        }
+    }
+
+    /// Replaces the report of the VIP at index `number`.
+    pub fn set(&mut self, number: usize, report: VipReport) {
+        match report.blocker {
+            Some(_) => self.blocked.insert(number),
+            None => self.blocked.remove(&number),
+        };
+        self.last[number] = Some(report);
+    }
+
+    /// Returns whether the last report of any VIP has a blocker.
+    pub fn is_blocked(&self) -> bool {
+        !self.blocked.is_empty()
+    }
+}
+
+impl Deref for VipReports {
+    type Target = [Option<VipReport>];
+
+    fn deref(&self) -> &Self::Target {
+        &self.last
+    }
+}
 
 /// Combines the last report of each VIP into one report for the group. Returns `None` until every
 /// VIP has a report.
@@ -41,19 +85,17 @@ pub(crate) fn report(last: &[Option<VipReport>]) -> Option<VipReport> {
     })
 }
 
-/// Returns the desired state for one VIP, given the last reports of the group's other VIPs. This is
-/// normally what the election wants. But a group's VIPs move together, so if this host cannot hold
-/// one of the others, this VIP must be absent too.
-pub(crate) fn desired_state_for<'a>(
+/// Returns the desired state for the VIP at index `number`. This is normally what the election
+/// wants. But a group's VIPs move together, so if this host cannot hold one of the others, this VIP
+/// must be absent too.
+pub(crate) fn desired_state_for(
+    number: usize,
     desired: &DesiredVipState,
-    mut others: impl Iterator<Item = &'a Option<VipReport>>,
+    reports: &VipReports,
 ) -> DesiredVipState {
-    let blocked = |report: &'a Option<VipReport>| {
-        let report = report.as_ref();
-        report.is_some_and(|report| report.blocker.is_some())
-    };
+    let is_other_blocked = reports.blocked.iter().any(|blocked| *blocked != number);
     let target = match desired.target {
-        VipTarget::HeldUntil(_) if others.any(blocked) => VipTarget::Absent,
+        VipTarget::HeldUntil(_) if is_other_blocked => VipTarget::Absent,
         VipTarget::HeldUntil(_) | VipTarget::Kept | VipTarget::Absent => desired.target,
     };
     DesiredVipState {
@@ -124,20 +166,29 @@ mod tests {
     fn all_vips_of_a_group_are_removed_when_one_cannot_be_held() {
         let lease_params = LeaseParams::managed(Duration::from_secs(3), Duration::from_secs(10));
         let held = VipTarget::HeldUntil(Lease::new(lease_params, Timestamp::ZERO));
-        for (target, others, expected) in [
+        // Each case has the reports in the order of their arrival, as `INDEX:REPORT`, and the
+        // target that is expected for the VIP at index 0.
+        for (target, arrivals, expected) in [
             (held, "", held),
-            (held, "? 1 1+", held),
-            (held, "1 1!", VipTarget::Absent),
-            (held, "1+! ?", VipTarget::Absent),
-            (VipTarget::Absent, "1!", VipTarget::Absent),
+            (held, "2:1 3:1+", held),
+            (held, "1:1 2:1!", VipTarget::Absent),
+            (held, "1:1+!", VipTarget::Absent),
+            (held, "0:1!", held),
+            (held, "0:1! 1:1!", VipTarget::Absent),
+            (held, "1:1! 1:1! 1:1", held),
+            (held, "1:1! 2:1! 1:1", VipTarget::Absent),
+            (VipTarget::Absent, "1:1!", VipTarget::Absent),
             // A VIP left by an earlier process is not removed for a blocker; the kernel expires it.
-            (VipTarget::Kept, "1!", VipTarget::Kept),
+            (VipTarget::Kept, "1:1!", VipTarget::Kept),
         ] {
-            let others: Vec<_> = others.split_whitespace().map(parse_report).collect();
-            let desired = DesiredVipState { version: 7, target };
-            let desired = desired_state_for(&desired, others.iter());
+            let mut reports = VipReports::new(4);
+            for arrival in arrivals.split_whitespace() {
+                let (number, report) = arrival.split_once(':').unwrap();
+                reports.set(number.parse().unwrap(), parse_report(report).unwrap());
+            }
+            let desired = desired_state_for(0, &DesiredVipState { version: 7, target }, &reports);
             assert_eq!(desired.version, 7);
-            assert_eq!(desired.target, expected, "{others:?}");
+            assert_eq!(desired.target, expected, "{arrivals}");
         }
     }
 }

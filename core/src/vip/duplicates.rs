@@ -110,8 +110,9 @@ impl Duplicates {
             .get_or_insert_with(|| lacking.iter().copied().collect());
         self.taken
             .retain(|address, (_, silences)| *silences <= REPEATS && withheld.contains(address));
+        let probed = BTreeSet::from_iter(replies.iter().map(|(address, _)| address));
         withheld.retain(|address| {
-            let was_probed = replies.iter().any(|(probed, _)| probed == address);
+            let was_probed = probed.contains(address);
             self.taken.contains_key(address) || !was_probed && !self.taken.is_empty()
         });
     }

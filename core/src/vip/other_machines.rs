@@ -9,7 +9,7 @@ use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 use core::net::IpAddr;
 
-use super::aggregate;
+use super::aggregate::{self, VipReports};
 use super::duplicates::{Duplicates, Reply, holders};
 use super::holder_probe::MAX_ADDRESSES;
 use crate::election::candidate::GroupRead;
@@ -32,7 +32,9 @@ pub struct OtherMachines {
     removed: Vec<IpAddr>,
     lacks_tombstones: bool,
     new_addresses: NewAddresses,
-    /// The VIPs that are up on this host.
+    /// The VIPs in `removed` or in `new_addresses.awaited`, as a set for quick lookups.
+    unwanted: BTreeSet<IpAddr>,
+    /// The VIPs that are up on this host, in ascending order.
     up: Vec<IpAddr>,
     duplicates: Duplicates,
     /// The regular (non-VIP) addresses that the group's other hosts have published for the VIP's
@@ -88,6 +90,7 @@ impl OtherMachines {
         let is_new = self.lacks_tombstones != lacks_tombstones || self.removed != removed;
         if is_new {
             (self.lacks_tombstones, self.removed) = (lacks_tombstones, removed.to_vec());
+            self.update_unwanted();
         }
         is_new
     }
@@ -100,8 +103,14 @@ impl OtherMachines {
             (&old.all, &old.awaited, old.occupant) != (&new.all, &new.awaited, new.occupant);
         if old != new {
             self.new_addresses = new.clone();
+            self.update_unwanted();
         }
         is_new
+    }
+
+    fn update_unwanted(&mut self) {
+        let unwanted = self.removed.iter().chain(&self.new_addresses.awaited);
+        self.unwanted = unwanted.copied().collect();
     }
 
     /// Returns the VIPs that are new to the group.
@@ -124,13 +133,14 @@ impl OtherMachines {
         self.up.clear();
         self.up
             .extend(all.filter(|entry| is_up(entry.1)).map(|entry| *entry.0));
+        self.up.sort_unstable();
     }
 
     /// Returns whether the leader must leave this VIP off its interface, because the VIP is in use
     /// elsewhere, has been removed from the group, or is not yet known to be free.
     pub fn leaves_out(&self, address: IpAddr) -> bool {
         self.duplicates.withholds(address).is_some()
-            || self.is_barred(address) && !self.up.contains(&address)
+            || self.is_barred(address) && self.up.binary_search(&address).is_err()
     }
 
     /// Returns the machine whose address conflict keeps this leader from adding the VIP, if any.
@@ -262,16 +272,15 @@ impl OtherMachines {
     }
 
     /// Returns the desired state for the VIP at index `number`. This is the state from
-    /// [`aggregate::desired_state_for`], except that a VIP is not added if another machine may have
+    /// `aggregate::desired_state_for`, except that a VIP is not added if another machine may have
     /// it, or if it has been removed from the group.
     pub fn desired_state_for(
         &self,
         number: usize,
         desired: &DesiredVipState,
-        reports: &[Option<VipReport>],
+        reports: &VipReports,
     ) -> DesiredVipState {
-        let others = reports[..number].iter().chain(&reports[number + 1..]);
-        let mut own = aggregate::desired_state_for(desired, others);
+        let mut own = aggregate::desired_state_for(number, desired, reports);
         if leads(&own) && self.stays_off(number, reports) {
             // This VIP must not be added. Use `Kept`, which leaves the interface alone, rather than
             // `Absent`, which would remove the VIP. The daemon may just have restarted, and not
@@ -315,7 +324,7 @@ impl OtherMachines {
     }
 
     fn is_wanted(&self, address: IpAddr) -> bool {
-        !self.removed.contains(&address) && !self.new_addresses.awaited.contains(&address)
+        !self.unwanted.contains(&address)
     }
 
     fn is_free(&self, address: IpAddr) -> bool {
@@ -353,7 +362,7 @@ mod tests {
             target: VipTarget::HeldUntil(Lease::new(lease_params, Timestamp::ZERO)),
         };
         let is_desired = |number: &usize| {
-            leads(&others.desired_state_for(*number, &desired, &vec![None; count]))
+            leads(&others.desired_state_for(*number, &desired, &VipReports::new(count)))
         };
         (0..count).filter(is_desired).collect()
     }

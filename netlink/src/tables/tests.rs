@@ -85,6 +85,33 @@ fn addresses_are_found_by_interface_by_address_and_by_network() {
 }
 
 #[test]
+fn foreign_addresses_exclude_own_claimed_and_removed_addresses() {
+    let mut tables = Tables::default();
+    let mut put_foreign = |index, text| {
+        let (key, mut address) = entry(index, text, 9);
+        address.protocol = None;
+        tables.apply(TableChange::Address(key, address));
+        key
+    };
+    put_foreign(3, "192.0.2.1/24");
+    put_foreign(3, "192.0.2.2/32");
+    put_foreign(4, "192.0.2.3/32");
+    put_foreign(3, "192.0.2.4/32");
+    let (claimed, removed) = (
+        put_foreign(3, "192.0.2.5/32"),
+        put_foreign(3, "192.0.2.6/32"),
+    );
+    put(&mut tables, 3, "192.0.2.4/32", 9);
+    put(&mut tables, 3, "192.0.2.9/32", 9);
+    tables.claim(claimed);
+    tables.apply(gone(removed));
+    assert_eq!(
+        shown(tables.foreign_addresses(3)),
+        ["192.0.2.1/24", "192.0.2.2/32"]
+    );
+}
+
+#[test]
 fn same_address_with_different_peer_is_separate_entry() {
     let mut tables = Tables::default();
     put(&mut tables, 3, "192.0.2.9/32", 9);

@@ -16,7 +16,7 @@ pub(crate) struct Source {
 
 /// Returns the interface's best source IP for probing `target`, preferring one in the same subnet.
 pub(crate) fn own(tables: &Tables, link: &Link, target: IpAddr) -> Option<IpAddr> {
-    Some(best(tables.addresses(link.index), target, |_| false)?.address)
+    Some(best(tables.foreign_addresses(link.index), target, |_| false)?.address)
 }
 
 /// Returns the best source IP for probing `target`. For IPv4, it also considers the addresses of
@@ -29,7 +29,7 @@ pub(crate) fn own_or_borrowed(
 ) -> Option<Source> {
     let is_lender = |other: &&Link| target.is_ipv4() && other.index != link.index;
     let links = [link].into_iter().chain(tables.links().filter(is_lender));
-    let all = links.flat_map(|link| tables.addresses(link.index));
+    let all = links.flat_map(|link| tables.foreign_addresses(link.index));
     best(all, target, is_vip)
 }
 

@@ -18,6 +18,7 @@ use vip_core::election::target::{DesiredVipState, VipReport};
 use vip_core::election::time::Timestamp;
 use vip_core::election::voters::VoterKind;
 use vip_core::sharing::{LocalGroupId, Ticket};
+use vip_core::vip::aggregate::VipReports;
 use vip_core::vip::leader_watch::LeaderWatch;
 use vip_core::vip::other_machines::OtherMachines;
 use vip_core::vip::reconcile::{Observed, Reconciler, Step};
@@ -220,7 +221,7 @@ pub struct Task {
     /// The number of kernel reads and changes in the current reconciliation pass.
     pub steps: u32,
     /// The last report for each of the group's VIPs.
-    pub reports: Vec<Option<VipReport>>,
+    pub reports: VipReports,
     /// The id of the leader's probe for other machines that use its VIPs, while that probe is in
     /// flight.
     pub duplicate_probe: Option<u64>,
@@ -332,7 +333,7 @@ impl Election {
                 watchdog: Watchdog::default(),
                 stage: Stage::Idle,
                 steps: 0,
-                reports: vec![None; addresses.len()],
+                reports: VipReports::new(addresses.len()),
                 duplicate_probe: None,
                 last_report: None,
                 is_ending: false,

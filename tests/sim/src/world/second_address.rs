@@ -172,12 +172,13 @@ impl World<'_> {
             .desired_state_for(1, &task.desired, &task.reports);
         let is_new = first.held && leads(&desired) && !second.is_added;
         second.is_added = first.held && second.is_added || is_new;
-        task.reports[1] = Some(VipReport {
+        let report = VipReport {
             held: second.is_added,
             is_fenced: first.is_fenced && second.is_added,
             blocker: None,
             ..*first
-        });
+        };
+        task.reports.set(1, report);
         if is_new && election.others.may_withhold() && second.is_taken != Some(false) {
             self.violation = Some(Violation::TakenAddressAdded(seat.host));
         }

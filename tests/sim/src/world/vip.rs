@@ -133,7 +133,7 @@ impl World<'_> {
             self.depart(seat);
             return;
         }
-        task.reports[0] = Some(report);
+        task.reports.set(0, report);
         let report = election.others.report(&task.desired, &task.reports);
         if report.is_some() && task.last_report != report {
             task.last_report.clone_from(&report);
