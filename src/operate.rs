@@ -324,7 +324,10 @@ struct Operator<'a, S> {
 impl<S: Admin> Operator<'_, S> {
     async fn execute(&self, command: &OperatorCommand) -> Result<bool, Error> {
         match command {
-            OperatorCommand::Rebalance => return self.moving_leaders(self.rebalance()).await,
+            OperatorCommand::Rebalance => {
+                let rebalance = async |views: Vec<_>| self.rebalance(&views).await;
+                return self.moving_leaders(self.groups, rebalance).await;
+            }
             OperatorCommand::Switchover { to, groups } => {
                 if to.is_none() && groups.is_empty() {
                     self.confirm_move_all()?;
@@ -332,9 +335,9 @@ impl<S: Admin> Operator<'_, S> {
                 // Resolve the group names first, so that a typo is reported without contacting the
                 // store.
                 let groups = self.select_groups(groups)?;
-                return self
-                    .moving_leaders(self.switch_or_inherit(&groups, to.as_ref()))
-                    .await;
+                let switch =
+                    async |views| self.switch_or_inherit(&groups, views, to.as_ref()).await;
+                return self.moving_leaders(&groups, switch).await;
             }
             OperatorCommand::Failover { groups, force } => {
                 let is_named = !groups.is_empty();
@@ -346,7 +349,8 @@ impl<S: Admin> Operator<'_, S> {
                 return Err(Error::NoSuchGroup(why.to_owned()));
             }
             OperatorCommand::Drain(named) => {
-                self.moving_leaders(self.drain(named.as_deref())).await?
+                let drain = async |views| self.drain(named.as_deref(), views).await;
+                self.moving_leaders(self.groups, drain).await?;
             }
             OperatorCommand::Resume(named) => {
                 for host in self.hosts(named.as_deref()) {

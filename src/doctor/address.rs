@@ -29,7 +29,8 @@ pub(crate) struct VipFacts {
     /// The process ID of the local daemon for the VIP's group, if one is running.
     pub daemon: DaemonProcess,
     /// The local vip-elector process that has reserved this VIP, possibly for a different group, as
-    /// text such as `process 7`. `None` if there is none.
+    /// text such as `process 7`. `None` if there is none, or if the group's own daemon may be
+    /// running.
     pub claimed_by: Option<String>,
     pub leadership: Leadership,
     /// Whether another machine answered a probe for the VIP. `None` if no probe was sent or the

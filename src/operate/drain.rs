@@ -32,10 +32,15 @@ const MAX_ATTEMPTS: usize = 10;
 const HOST_DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl<S: Admin> Operator<'_, S> {
-    /// Drains the named host, or else this one.
-    pub(super) async fn drain(&self, named: Option<&str>) -> Result<(), Error> {
+    /// Drains the named host, or else this one. `views` is the current state of the groups.
+    pub(super) async fn drain(
+        &self,
+        named: Option<&str>,
+        views: Vec<GroupView>,
+    ) -> Result<(), Error> {
+        let mut known = Some(views);
         for host in self.hosts(named) {
-            self.drain_host(host).await?;
+            self.drain_host(host, known.take()).await?;
             if let Some(warning) = self.quorum_warning(host).await {
                 warn(&format!("WARNING: {warning}"));
             }
@@ -44,10 +49,10 @@ impl<S: Admin> Operator<'_, S> {
     }
 
     /// Drains `host`, and starts over if a host that was expected to take over has been drained in
-    /// the meantime.
-    async fn drain_host(&self, host: &str) -> Result<(), Error> {
+    /// the meantime. `known` is the state of the groups, if it has just been read.
+    async fn drain_host(&self, host: &str, mut known: Option<Vec<GroupView>>) -> Result<(), Error> {
         for _ in 0..MAX_ATTEMPTS {
-            let drained = self.try_to_drain(host).await;
+            let drained = self.try_to_drain(host, known.take()).await;
             if !matches!(drained, Err(Error::ConcurrentDrain)) {
                 return drained;
             }
@@ -56,8 +61,8 @@ impl<S: Admin> Operator<'_, S> {
     }
 
     /// Writes the drain, waits until the host neither leads nor is a candidate, and prints who leads then.
-    async fn try_to_drain(&self, host: &str) -> Result<(), Error> {
-        let views = self.without_foreign(self.views_before_drain(host).await?)?;
+    async fn try_to_drain(&self, host: &str, known: Option<Vec<GroupView>>) -> Result<(), Error> {
+        let views = self.without_foreign(self.views_before_drain(host, known).await?)?;
         refuse::drain(&views, host).map_err(Error::Refused)?;
         self.confirm_drain(host, &views)?;
         let expected_successors = self.needed_hosts(host, &views).await?;

@@ -11,11 +11,10 @@ use super::handovers::succession::Succession;
 use super::{Error, GroupView, Operator, text};
 
 impl<S: Admin> Operator<'_, S> {
-    /// Spreads the groups evenly over their hosts, and prints what was moved. Returns whether all moves
-    /// have worked.
-    pub(super) async fn rebalance(&self) -> Result<bool, Error> {
+    /// Spreads the groups, whose current state is `views`, evenly over their hosts, and prints what
+    /// was moved. Returns whether all moves have worked.
+    pub(super) async fn rebalance(&self, views: &[GroupView]) -> Result<bool, Error> {
         let began = Instant::now();
-        let views = self.views(self.groups).await?;
         let unled = views.iter().filter(|view| view.leader.is_none()).count();
         if unled > 0 {
             let unled = text::groups(unled);
@@ -23,7 +22,7 @@ impl<S: Admin> Operator<'_, S> {
                 "skipped {unled} without a leader; run `vip-elector status` to see why"
             ));
         }
-        let moves = balance::moves(&views);
+        let moves = balance::moves(views);
         if moves.is_empty() {
             self.print_line("nothing to move: the groups are already spread as evenly as possible");
             return Ok(true);

@@ -23,18 +23,23 @@ use crate::status::reported::Reported;
 
 impl<S: Admin> Operator<'_, S> {
     /// Moves `groups` to the host `to`, or prepares that host to take the VIPs over from another
-    /// program such as keepalived. Returns whether this succeeded for all groups.
+    /// program such as keepalived. Returns whether this succeeded for all groups. `views` is the
+    /// current state of `groups`.
     pub(super) async fn switch_or_inherit(
         &self,
         groups: &[Arc<Group>],
+        mut views: Vec<GroupView>,
         to: Option<&String>,
     ) -> Result<bool, Error> {
-        if let Some(to) = to
-            && self.inherit(groups, to).await?
-        {
-            return Ok(true);
+        if let Some(to) = to {
+            views = self.views_once_started(groups, views, to).await?;
+            if self.inherit(groups, &views, to).await? {
+                return Ok(true);
+            }
         }
-        let done = self.switch_over(groups, to.map(String::as_str)).await;
+        let done = self
+            .switch_over(groups, views, to.map(String::as_str))
+            .await;
         let is_group = |name: &&String| self.select_groups(std::slice::from_ref(name)).is_ok();
         if let Some(group) = to.filter(is_group)
             && !matches!(done, Ok(true))
@@ -49,9 +54,14 @@ impl<S: Admin> Operator<'_, S> {
 
     /// Carries out the switchover, and returns whether it succeeded for all groups. With a single
     /// group, a failure is returned as an error instead.
-    async fn switch_over(&self, groups: &[Arc<Group>], to: Option<&str>) -> Result<bool, Error> {
+    async fn switch_over(
+        &self,
+        groups: &[Arc<Group>],
+        views: Vec<GroupView>,
+        to: Option<&str>,
+    ) -> Result<bool, Error> {
         let began = Instant::now();
-        let views = self.ready(groups, to).await?;
+        let views = self.ready(groups, views, to).await?;
         if let [view] = views.as_slice() {
             let checked = refuse::switchover(view, &view.group, to);
             checked.map_err(|why| Error::Refused(why.to_string()))?;
@@ -82,11 +92,12 @@ impl<S: Admin> Operator<'_, S> {
         Ok(self.report(&outcomes, began))
     }
 
-    /// Reads the state of the groups. Waits briefly if the target host cannot take over yet but may
-    /// soon, for example because its daemon has just started.
+    /// Returns the state of the groups, which is `views` at first. Waits briefly if the target host
+    /// cannot take over yet but may soon, for example because its daemon has just started.
     async fn ready(
         &self,
         groups: &[Arc<Group>],
+        views: Vec<GroupView>,
         to: Option<&str>,
     ) -> Result<Vec<GroupView>, Error> {
         let passing = |views: &[GroupView]| {
@@ -103,8 +114,9 @@ impl<S: Admin> Operator<'_, S> {
                 .filter(|view| is_there && !shows(view) || refuse::is_temporary(view, to))
                 .count()
         };
+        let mut known = Some(views);
         let poll = async || {
-            let (views, _) = self.inspector.read_views(groups).await?;
+            let views = self.known_or_read(groups, known.take()).await?;
             if let Some(to) = to {
                 // A host that has repeatedly failed to keep the VIP lets others lead for a while (a
                 // hold-down). An explicit switchover to that host overrides this: rewriting its

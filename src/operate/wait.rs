@@ -88,22 +88,37 @@ pub(super) async fn interruptible<T>(
 impl<S: Admin> Operator<'_, S> {
     /// Reads the current state of `groups`.
     pub(super) async fn views(&self, groups: &[Arc<Group>]) -> Result<Vec<GroupView>, Failure> {
-        self.views_when(groups, Duration::ZERO, |_| 0).await
+        self.views_when(groups, None, Duration::ZERO, |_| 0).await
     }
 
     /// Polls the state of `groups` until nothing is pending, and returns the last state. `open`
     /// counts the pending items in a state. Gives up if that count has not decreased for `timeout`.
+    ///
+    /// `known` is a state that the caller has just read. It replaces the first poll.
     pub(super) async fn views_when(
         &self,
         groups: &[Arc<Group>],
+        mut known: Option<Vec<GroupView>>,
         timeout: Duration,
         open: impl Fn(&[GroupView]) -> usize,
     ) -> Result<Vec<GroupView>, Failure> {
         until(timeout, async || {
-            let (views, _) = self.inspector.read_views(groups).await?;
+            let views = self.known_or_read(groups, known.take()).await?;
             Ok((open(&views), views))
         })
         .await
+    }
+
+    /// Returns the `known` state of `groups` if there is one, and otherwise reads their state.
+    pub(super) async fn known_or_read(
+        &self,
+        groups: &[Arc<Group>],
+        known: Option<Vec<GroupView>>,
+    ) -> Result<Vec<GroupView>, Failure> {
+        match known {
+            Some(views) => Ok(views),
+            None => Ok(self.inspector.read_views(groups).await?.0),
+        }
     }
 
     /// Polls the groups in `open`, and drops each one as soon as `is_open` returns false for it.

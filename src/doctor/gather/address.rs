@@ -1,6 +1,7 @@
 //! Applier: queries the kernel about a VIP, its interface, and that interface's other IP addresses.
 
-use std::collections::BTreeSet;
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, ErrorKind};
 use std::net::IpAddr;
 use std::path::Path;
@@ -46,6 +47,24 @@ pub(super) struct Network {
     /// Sends ARP and NDP probes; `None` without `CAP_NET_RAW`.
     prober: Option<ProbeSender>,
     vips: BTreeSet<IpAddr>,
+    other_configs: OtherConfigs,
+    /// The settings of each interface that has been examined, by its name.
+    interfaces: RefCell<BTreeMap<String, InterfaceSettings>>,
+}
+
+/// The config files of other programs that add IP addresses.
+struct OtherConfigs {
+    /// The path and the text of each readable file, sorted by path.
+    files: Vec<(String, String)>,
+    /// The paths that could not be read for lack of permission, sorted.
+    unread: Vec<String>,
+}
+
+/// The fields of [`VipFacts`] that depend only on the interface.
+#[derive(Clone, Copy)]
+struct InterfaceSettings {
+    arp_ignore: Option<u32>,
+    configured_by: Option<&'static str>,
 }
 
 /// Opens the netlink socket that all VIP checks share, because each new socket has to dump all of
@@ -60,6 +79,8 @@ pub(super) fn open(config: &Config) -> Result<Network, String> {
             .flat_map(|group| group.addresses())
             .collect(),
         netlink,
+        other_configs: OtherConfigs::read(),
+        interfaces: RefCell::default(),
     })
 }
 
@@ -84,10 +105,15 @@ pub(super) async fn gather(
     if leadership.is_known && leadership.leader.is_none() && facts.vip_copies.is_empty() {
         facts.answers = network.answers(vip).await;
     }
-    (facts.mentioned_in, facts.unread) = find_mentions(vip.address);
-    facts.claimed_by = claimed_by(vip).await;
-    facts.arp_ignore = arp_ignore(&facts.vip.interface).max(arp_ignore("all"));
-    facts.configured_by = configured_by(&facts.vip.interface);
+    facts.mentioned_in = network.other_configs.mentions(vip.address);
+    facts.unread.clone_from(&network.other_configs.unread);
+    // If the group's daemon runs, that daemon has reserved the VIP. Identifying it would take one
+    // connection for each VIP, and it accepts only ten a second.
+    if *daemon == Ok(None) {
+        facts.claimed_by = claimed_by(vip).await;
+    }
+    let settings = network.settings(&facts.vip.interface);
+    (facts.arp_ignore, facts.configured_by) = (settings.arp_ignore, settings.configured_by);
     Ok(facts)
 }
 
@@ -229,6 +255,16 @@ fn records(group: &Group, vip: &Vip) -> Vec<Evidence> {
 }
 
 impl Network {
+    /// Returns the settings of an interface, which are read only once for all of its VIPs.
+    fn settings(&self, interface: &str) -> InterfaceSettings {
+        let read = || InterfaceSettings {
+            arp_ignore: arp_ignore(interface).max(arp_ignore("all")),
+            configured_by: configured_by(interface),
+        };
+        let mut interfaces = self.interfaces.borrow_mut();
+        *interfaces.entry(interface.to_owned()).or_insert_with(read)
+    }
+
     /// Probes whether another machine uses the VIP, as the daemon does before a group's first
     /// election. Returns `None` if that cannot be determined.
     async fn answers(&self, vip: &Vip) -> Option<bool> {
@@ -250,37 +286,46 @@ fn arp_ignore(interface: &str) -> Option<u32> {
     fs::read_to_string(path).ok()?.trim().parse().ok()
 }
 
-/// Searches other programs' config files for `address`. Returns the first matching line number of
-/// each file, and the paths that could not be read for lack of permission.
-fn find_mentions(address: IpAddr) -> (Vec<(String, usize)>, Vec<String>) {
-    let address = address.to_string();
-    let (mut found, mut unread) = (Vec::new(), Vec::new());
-    for directory in NETWORK_CONFIG_DIRECTORIES.map(Path::new) {
-        let paths: Vec<_> = match fs::read_dir(directory) {
-            Ok(entries) => entries.flatten().map(|entry| entry.path()).collect(),
-            Err(error) => {
-                unread.extend(forbidden(directory, &error));
-                continue;
-            }
-        };
-        for path in paths {
-            let small =
-                fs::metadata(&path).is_ok_and(|data| data.is_file() && data.len() < MAX_FILE_SIZE);
-            if !small {
-                continue;
-            }
-            match read_text(&path) {
-                Ok(text) => {
-                    let line = text.lines().position(|line| names(line, &address));
-                    found.extend(line.map(|line| (path.display().to_string(), line + 1)));
+impl OtherConfigs {
+    fn read() -> Self {
+        let (mut files, mut unread) = (Vec::new(), Vec::new());
+        for directory in NETWORK_CONFIG_DIRECTORIES.map(Path::new) {
+            let paths: Vec<_> = match fs::read_dir(directory) {
+                Ok(entries) => entries.flatten().map(|entry| entry.path()).collect(),
+                Err(error) => {
+                    unread.extend(forbidden(directory, &error));
+                    continue;
                 }
-                Err(error) => unread.extend(forbidden(&path, &error)),
+            };
+            for path in paths {
+                let small = fs::metadata(&path)
+                    .is_ok_and(|data| data.is_file() && data.len() < MAX_FILE_SIZE);
+                if !small {
+                    continue;
+                }
+                match read_text(&path) {
+                    Ok(text) => files.push((path.display().to_string(), text)),
+                    Err(error) => unread.extend(forbidden(&path, &error)),
+                }
             }
         }
+        files.sort();
+        unread.sort();
+        Self { files, unread }
     }
-    found.sort();
-    unread.sort();
-    (found, unread)
+
+    /// Returns the path and the first matching line number of each file that mentions `address`.
+    fn mentions(&self, address: IpAddr) -> Vec<(String, usize)> {
+        let address = address.to_string();
+        let files = self
+            .files
+            .iter()
+            .filter(|(_, text)| text.contains(&address));
+        Vec::from_iter(files.filter_map(|(path, text)| {
+            let line = text.lines().position(|line| names(line, &address))?;
+            Some((path.clone(), line + 1))
+        }))
+    }
 }
 
 /// Returns the path if `error` is "permission denied". Other errors are ignored, because a missing

@@ -7,10 +7,12 @@ use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
 use vip_core::election::call::Failure;
+use vip_core::sharing::OPERATIONS;
 use vip_store::access;
 use vip_store::admin::{Admin, CheckState};
 use vip_store::consul::Client;
 use vip_store::consul::probe::Verdict;
+use vip_store::consul::rule::Rule;
 
 use super::agent;
 use super::timeout::{self, TIMEOUT};
@@ -22,6 +24,10 @@ use crate::health::read_maintenance;
 /// The name of a Consul node that does not exist. A token that may create sessions on this node may
 /// create them on any node.
 const ANY_NODE: &str = "vip-elector-doctor-no-such-node";
+
+/// How many rules for keys are tested in one transaction. They are tested separately only if that
+/// fails. Each rule takes up to three operations, and the transaction takes two more.
+const RULES_AT_ONCE: usize = (OPERATIONS - 2) / 3;
 
 /// Collects the Consul facts that are the same for all groups.
 pub(super) async fn gather(
@@ -97,17 +103,20 @@ async fn rights(
     timeout: Duration,
 ) -> Vec<RuleCheck> {
     let mut rights = Vec::new();
-    for need in acl::required_rules(config) {
+    let needs = acl::required_rules(config);
+    let keys = Vec::from_iter(needs.iter().map(|need| keys_of(config, &need.rule)));
+    let mut are_keys_allowed = Vec::new();
+    for some in keys.chunks(RULES_AT_ONCE) {
+        let verdict = client.may_write_keys(&some.concat(), timeout).await;
+        are_keys_allowed.extend(some.iter().map(|_| verdict == Verdict::Allowed));
+    }
+    for ((need, keys), are_keys_allowed) in needs.into_iter().zip(keys).zip(are_keys_allowed) {
         let (resource, name) = (need.rule.resource(), need.rule.name());
         // To become leader, a host only needs permission to create sessions on its own node.
         let has_enough = resource == "session_prefix" && *own_session == Verdict::Allowed;
         let verdict = match resource {
-            "key" => client.may_write_keys(&[name.to_owned()], timeout).await,
-            "key_prefix" => {
-                client
-                    .may_write_keys(&keys_below(config, name), timeout)
-                    .await
-            }
+            "key" | "key_prefix" if are_keys_allowed => Verdict::Allowed,
+            "key" | "key_prefix" => client.may_write_keys(&keys, timeout).await,
             "session_prefix" if has_enough => client.may_create_session(ANY_NODE, timeout).await.0,
             "session_prefix" => own_session.clone(),
             "service" => client.may_write_service(name, timeout).await,
@@ -125,6 +134,15 @@ async fn rights(
         });
     }
     rights
+}
+
+/// Returns the keys with which `rule` is tested; none unless it is a rule for keys.
+fn keys_of(config: &Config, rule: &Rule) -> Vec<String> {
+    match rule.resource() {
+        "key" => vec![rule.name().to_owned()],
+        "key_prefix" => keys_below(config, rule.name()),
+        _ => Vec::new(),
+    }
 }
 
 /// Returns the keys that the daemon or its operator writes below a trigger key.

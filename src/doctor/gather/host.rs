@@ -1,6 +1,7 @@
 //! Applier: inspects this host's processes, file locks, sockets and clocks for `doctor`. It sends
 //! no requests, takes no locks and binds no ports.
 
+use std::collections::BTreeSet;
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
 use std::os::unix::fs::MetadataExt;
@@ -39,7 +40,7 @@ pub(in crate::doctor) fn gather(config: &Config) -> HostFacts {
     let daemons: Vec<_> = groups
         .map(|group| (group.name().to_owned(), daemon(group)))
         .collect();
-    let running = Vec::from_iter(daemons.iter().filter_map(|(_, pid)| *pid.as_ref().ok()?));
+    let running = BTreeSet::from_iter(daemons.iter().filter_map(|(_, pid)| *pid.as_ref().ok()?));
     let is_other = |one: &&SeenProcess| one.is_daemon() && !running.contains(&one.shown.pid);
     let others = Vec::from_iter(processes.iter().filter(is_other));
     let files = || config.groups.iter().map(|group| &group.file);
@@ -123,7 +124,7 @@ fn daemon_of(
 /// is unknown.
 ///
 /// `has_others` is true if another vip-elector daemon is running, which could be the owner instead.
-fn daemon_has_port(daemons: &[u32], sockets: &[Socket], has_others: bool) -> Option<bool> {
+fn daemon_has_port(daemons: &BTreeSet<u32>, sockets: &[Socket], has_others: bool) -> Option<bool> {
     let has = Vec::from_iter(daemons.iter().map(|pid| sockets::is_owner(*pid, sockets)));
     match has.contains(&Some(true)) {
         true => Some(true),

@@ -7,6 +7,7 @@ use std::time::Duration;
 use futures_util::StreamExt;
 use futures_util::stream;
 use vip_core::election::call::Failure;
+use vip_core::election::lock::LockState;
 use vip_store::admin::{
     Admin, Attribution, Check, Freshness, GroupEntries, GroupState, Instance, Session, TriggerKey,
 };
@@ -215,25 +216,38 @@ impl<S: Admin> Inspector<S> {
     /// another program owns the trigger keys.
     ///
     /// Each group is read with separate requests, so that a denial shows which permission is
-    /// missing and does not hide the other groups.
+    /// missing and does not hide the other groups. Many groups are first read in batches, which
+    /// suffices for those that have a leader.
     pub(crate) async fn examine(
         &self,
         groups: &[Arc<Group>],
         timeout: Duration,
     ) -> (Vec<Examined>, Arc<Vec<Session>>) {
-        let reads = groups.iter().map(|group| async move {
-            let name = group.name();
-            let key = self.key(name, timeout).await;
-            let entries = self.client.read_entries(name, timeout).await;
-            let key = match (key, &entries) {
-                (Ok(key), Ok(entries)) => self.matching_key(name, key, entries, timeout).await,
-                (key, _) => key,
-            };
-            Examined {
-                key,
-                entries,
-                daemon: local::report(&self.directories, name),
-                view: None,
+        let names = Vec::from_iter(groups.iter().map(|group| group.name()));
+        let (states, mut daemons) = match names.len() > MAX_CONCURRENT_GROUPS {
+            true => (
+                self.client
+                    .read_groups(&names, timeout)
+                    .await
+                    .unwrap_or_default(),
+                local::reports(&self.directories, &names),
+            ),
+            false => Default::default(),
+        };
+        let mut states = states.into_iter();
+        let reads = names.into_iter().map(|name| {
+            let (batched, daemon) = (states.next().and_then(if_led), daemons.remove(name));
+            async move {
+                let (key, entries) = match batched {
+                    Some((key, entries)) => (Ok(key), Ok(entries)),
+                    None => self.read_separately(name, timeout).await,
+                };
+                Examined {
+                    key,
+                    entries,
+                    daemon: daemon.or_else(|| local::report(&self.directories, name)),
+                    view: None,
+                }
             }
         });
         let mut all: Vec<_> = stream::iter(reads)
@@ -254,6 +268,21 @@ impl<S: Admin> Inspector<S> {
             }
         }
         (all, common.sessions.unwrap_or_default())
+    }
+
+    /// Reads a group's trigger key and the keys below it, with one request each.
+    async fn read_separately(
+        &self,
+        group: &str,
+        timeout: Duration,
+    ) -> (Result<TriggerKey, Failure>, Result<GroupEntries, Failure>) {
+        let key = self.key(group, timeout).await;
+        let entries = self.client.read_entries(group, timeout).await;
+        let key = match (key, &entries) {
+            (Ok(key), Ok(entries)) => self.matching_key(group, key, entries, timeout).await,
+            (key, _) => key,
+        };
+        (key, entries)
     }
 
     /// Reads the lock and the keys below the trigger key for each of `groups`.
@@ -312,6 +341,28 @@ impl<S: Admin> Inspector<S> {
             }
         }
     }
+}
+
+/// Converts the result of a batched read, if it shows an intact lock that is held, and a candidate.
+///
+/// Returns `None` for any other group. A batched read does not describe a damaged trigger key, and
+/// on Consul it omits keys that the token may not read.
+fn if_led(GroupState { lock, entries }: GroupState) -> Option<(TriggerKey, GroupEntries)> {
+    let LockState::Held {
+        value,
+        is_marked: true,
+        is_leaving: false,
+        ..
+    } = &lock
+    else {
+        return None;
+    };
+    let key = TriggerKey {
+        value: value.clone(),
+        regular: None,
+        lock,
+    };
+    (!entries.read.candidates.is_empty()).then_some((key, entries))
 }
 
 /// Returns whether `health` shows a fault in the store's servers although the local daemon reports

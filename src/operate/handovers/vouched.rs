@@ -8,30 +8,27 @@ use std::sync::Arc;
 
 use vip_store::admin::Admin;
 
+use crate::config::Group;
 use crate::operate::wait::READY_TIMEOUT;
 use crate::operate::{Error, GroupView, HostRole, Operator};
 
 impl<S: Admin> Operator<'_, S> {
-    /// Runs `command`, which moves leaders. Then, in each group whose old leader had voters (peers
-    /// that extend its lease), waits until the new leader has some too.
-    ///
-    /// If the store is unreachable, fails without running `command`, which would only wait for the
-    /// same timeout again.
+    /// Reads the state of `groups`, and passes it to `command`, which moves their leaders. Then, in
+    /// each group whose old leader had voters (peers that extend its lease), waits until the new
+    /// leader has some too.
     pub(crate) async fn moving_leaders<T>(
         &self,
-        command: impl Future<Output = Result<T, Error>>,
+        groups: &[Arc<Group>],
+        command: impl AsyncFnOnce(Vec<GroupView>) -> Result<T, Error>,
     ) -> Result<T, Error> {
-        let before = match self.views(self.groups).await.map_err(Error::from) {
-            Err(silent @ Error::Unreachable(_)) => return Err(silent),
-            views => views.unwrap_or_default(),
-        };
-        let groups = self.groups.iter().zip(&before);
+        let before = self.views(groups).await?;
+        let groups = groups.iter().zip(&before);
         let vouched = groups.filter(|(_, view)| !view.voters.is_empty());
         let vouched = Vec::from_iter(vouched.map(|(group, _)| Arc::clone(group)));
-        let done = command.await?;
+        let done = command(before).await?;
         let open = |views: &[GroupView]| views.iter().filter(|view| lacks_voters(view)).count();
         if !vouched.is_empty() {
-            let _ = self.views_when(&vouched, READY_TIMEOUT, open).await;
+            let _ = self.views_when(&vouched, None, READY_TIMEOUT, open).await;
         }
         Ok(done)
     }

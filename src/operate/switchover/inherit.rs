@@ -23,8 +23,15 @@ impl<S: Admin> Operator<'_, S> {
     ///
     /// Waits until the daemon on `to` is ready to add each VIP the moment it is removed. Returns
     /// `false`, without writing anything, if no other program holds a VIP on `to`.
-    pub(crate) async fn inherit(&self, groups: &[Arc<Group>], to: &str) -> Result<bool, Error> {
-        let groups = self.held_by_another_program(groups, to).await?;
+    pub(crate) async fn inherit(
+        &self,
+        groups: &[Arc<Group>],
+        views: &[GroupView],
+        to: &str,
+    ) -> Result<bool, Error> {
+        let is_held = |view: &GroupView| view.leader.is_none() && why(view, to).is_inheritable();
+        let held = groups.iter().zip(views).filter(|(_, view)| is_held(view));
+        let groups = Vec::from_iter(held.map(|(group, _)| Arc::clone(group)));
         if groups.is_empty() {
             return Ok(false);
         }
@@ -55,13 +62,14 @@ impl<S: Admin> Operator<'_, S> {
         Ok(true)
     }
 
-    /// Returns the leaderless groups whose VIP is held by another program on the host `to`. Waits
-    /// briefly if the local daemon is still starting.
-    async fn held_by_another_program(
+    /// Returns the state of the groups, which is `views` at first. Waits briefly if `to` is this
+    /// host, and its daemon is still starting in a leaderless group.
+    pub(super) async fn views_once_started(
         &self,
         groups: &[Arc<Group>],
+        views: Vec<GroupView>,
         to: &str,
-    ) -> Result<Vec<Arc<Group>>, Error> {
+    ) -> Result<Vec<GroupView>, Error> {
         let is_own = groups.iter().any(|group| group.trigger_value == to);
         let starting = |views: &[GroupView]| {
             views
@@ -69,10 +77,9 @@ impl<S: Admin> Operator<'_, S> {
                 .filter(|view| is_own && view.leader.is_none() && is_starting(view))
                 .count()
         };
-        let views = self.views_when(groups, READY_TIMEOUT, starting).await?;
-        let is_held = |view: &GroupView| view.leader.is_none() && why(view, to).is_inheritable();
-        let held = groups.iter().zip(views).filter(|(_, view)| is_held(view));
-        Ok(held.map(|(group, _)| Arc::clone(group)).collect())
+        Ok(self
+            .views_when(groups, Some(views), READY_TIMEOUT, starting)
+            .await?)
     }
 
     /// Writes a switchover request for the host `to`, and returns its index in the store.
@@ -112,7 +119,7 @@ impl<S: Admin> Operator<'_, S> {
                 .take_while(|view| view.leader.is_none())
                 .count()
         };
-        let views = self.views_when(groups, timeout, open).await?;
+        let views = self.views_when(groups, None, timeout, open).await?;
         views.iter().find(waits).map_or(Ok(()), |view| {
             let (group, why) = (&view.group, view.remarks.join("; "));
             Err(Error::Refused(format!(

@@ -51,6 +51,7 @@ struct Store {
     requests: RefCell<BTreeSet<String>>,
     is_drained: Cell<bool>,
     reads: Cell<usize>,
+    reads_before_write: Cell<usize>,
     has_shown_result: Cell<bool>,
     outage: Outage,
 }
@@ -59,6 +60,8 @@ impl Store {
     fn answer<T>(&self, value: T) -> Result<T, Failure> {
         let number = self.reads.replace(self.reads.get() + 1);
         let written_at = self.written_at.get();
+        self.reads_before_write
+            .update(|reads| reads + usize::from(written_at.is_none()));
         let has_result = written_at.is_some_and(|at| at.elapsed().as_millis() >= 100);
         let fails = match self.outage {
             Outage::Never => false,
@@ -366,6 +369,26 @@ fn config(groups: usize) -> Config {
     .unwrap()
 }
 
+fn inspector(daemons: Daemons, outage: Outage) -> Inspector<Store> {
+    let client = Store {
+        daemons,
+        written_at: Cell::default(),
+        requests: RefCell::default(),
+        is_drained: Cell::new(matches!(
+            daemons,
+            Daemons::HaveFollowed | Daemons::AreWitness
+        )),
+        reads: Cell::default(),
+        reads_before_write: Cell::default(),
+        has_shown_result: Cell::default(),
+        outage,
+    };
+    Inspector {
+        client,
+        directories: Vec::new(),
+    }
+}
+
 /// Runs `command` against the mock store. Returns whether it succeeded, its duration in seconds,
 /// and the number of store reads.
 async fn play(
@@ -379,23 +402,8 @@ async fn play(
         who: "ada@desk",
         has_daemon: false,
     };
-    let client = Store {
-        daemons,
-        written_at: Cell::default(),
-        requests: RefCell::default(),
-        is_drained: Cell::new(matches!(
-            daemons,
-            Daemons::HaveFollowed | Daemons::AreWitness
-        )),
-        reads: Cell::default(),
-        has_shown_result: Cell::default(),
-        outage,
-    };
     let operator = Operator {
-        inspector: Inspector {
-            client,
-            directories: Vec::new(),
-        },
+        inspector: inspector(daemons, outage),
         groups: &config.groups,
         context: &command_context,
     };
@@ -503,4 +511,51 @@ async fn drain_fails_if_the_host_ends_up_leading_a_new_group() {
 async fn undraining_a_host_succeeds_even_if_store_fails_right_afterwards() {
     let command = OperatorCommand::Resume(Some("web1".to_owned()));
     assert_ends(command, Daemons::HaveFollowed, Outage::AfterWrite, true).await;
+}
+
+/// The requests that `Inspector` needs for the sessions, the daemons and the host-wide drains.
+const SHARED_READS: usize = 3;
+
+#[tokio::test(start_paused = true)]
+async fn switchover_and_drain_read_the_groups_once_before_writing() {
+    let switchover = OperatorCommand::Switchover {
+        to: Some("web2".to_owned()),
+        groups: Vec::new(),
+    };
+    for command in [switchover, OperatorCommand::Drain(Some("web1".to_owned()))] {
+        let operator = Operator {
+            inspector: inspector(Daemons::Follow, Outage::Never),
+            groups: &config(3).groups,
+            context: &CommandContext {
+                consent: Consent::Assumed,
+                who: "ada@desk",
+                has_daemon: false,
+            },
+        };
+        PRINTED.set(Some(String::new()));
+        assert!(operator.execute(&command).await.unwrap());
+        // One request reads the groups, and one checks whether their keys are another program's.
+        let reads = operator.store().reads_before_write.get();
+        assert_eq!(reads, 2 + SHARED_READS, "{command:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn doctor_reads_many_groups_separately_only_if_batch_fails_or_shows_no_leader() {
+    const GROUPS: usize = 20;
+    for (daemons, outage, leader, separate_reads) in [
+        (Daemons::Follow, Outage::Never, Some("web2"), 0),
+        (Daemons::Follow, Outage::Read(0), Some("web2"), 2 * GROUPS),
+        (Daemons::LoseSuccessor, Outage::Never, None, 2 * GROUPS),
+    ] {
+        let inspector = inspector(daemons, outage);
+        inspector.client.write(false).unwrap();
+        tokio::time::advance(Duration::from_secs(1)).await;
+        let timeout = Duration::from_secs(1);
+        let (all, _) = inspector.examine(&config(GROUPS).groups, timeout).await;
+        let leaders = Vec::from_iter(all.into_iter().map(|read| read.view.unwrap().leader));
+        assert_eq!(leaders, vec![leader.map(str::to_owned); GROUPS]);
+        let reads = inspector.client.reads.get();
+        assert_eq!(reads, 1 + separate_reads + SHARED_READS, "{daemons:?}");
+    }
 }

@@ -5,6 +5,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use tokio::time::{Instant, timeout};
 use vip_core::election::call::Failure;
+use vip_core::sharing::OPERATIONS;
 
 use super::client::Client;
 use super::error::{Error, ErrorKind};
@@ -129,30 +130,45 @@ impl Client {
     /// # Errors
     /// See [`Failure`]; `Denied` if a permission is missing.
     pub async fn try_to_write(&self, key: &str, timeout: Duration) -> Result<(), Failure> {
-        let never = vec![
-            Compare::Leased(key.to_owned()),
-            Compare::Lease(key.to_owned(), NO_LEASE),
-        ];
-        let txn = Txn::new(never, vec![Op::Delete(key.to_owned())]);
+        self.try_to_write_all(&[key], timeout).await
+    }
+
+    /// Like [`try_to_write`](Self::try_to_write), but tests up to [`OPERATIONS`] keys in one
+    /// request.
+    ///
+    /// # Errors
+    /// See [`Failure`]; `Denied` if a permission is missing for any key. The message names only the
+    /// first key.
+    pub async fn try_to_write_all(&self, keys: &[&str], timeout: Duration) -> Result<(), Failure> {
+        let Some(&key) = keys.first() else {
+            return Ok(());
+        };
+        let owned = || keys.iter().copied().map(str::to_owned);
+        let mut never = Vec::from_iter(owned().map(Compare::Leased));
+        never.push(Compare::Lease(key.to_owned(), NO_LEASE));
+        let txn = Txn::new(never, owned().map(Op::Delete).collect());
         let request = wire::Txn::from(&txn);
         let activity = format!("write key '{key}'");
         let tried = self.call_idempotent::<wire::Empty>(&activity, wire::TXN, &request, timeout);
         tried.await.map(drop)
     }
 
-    /// Returns whether another program, such as the Go implementation, holds the trigger key with a
-    /// lease.
-    ///
-    /// # Errors
-    /// See [`Failure`].
-    pub async fn is_held_by_another_program(
-        &self,
-        key: &str,
-        timeout: Duration,
-    ) -> Result<bool, Failure> {
-        let found = self.read(&Keys::Lock(key.to_owned()), timeout).await?;
-        let held = found.keys.iter().filter(|entry| entry.lease != NO_LEASE);
-        Ok(held.map(|entry| &entry.key).eq([key]))
+    /// Returns those of the trigger `keys` that another program, such as the Go implementation,
+    /// holds with a lease. Keys that cannot be read are omitted.
+    pub async fn held_by_other_programs(&self, keys: &[&str], timeout: Duration) -> Vec<String> {
+        let mut held = Vec::new();
+        for some in keys.chunks(OPERATIONS) {
+            let locks = Vec::from_iter(some.iter().map(|&key| Keys::Lock(key.to_owned())));
+            let found = self.read_each(&locks, Read::Linearizable, timeout).await;
+            for (&key, found) in some.iter().zip(found) {
+                let entries = found.iter().flat_map(|found| &found.keys);
+                let leased = entries.filter(|entry| entry.lease != NO_LEASE);
+                if leased.map(|entry| &entry.key).eq([key]) {
+                    held.push(key.to_owned());
+                }
+            }
+        }
+        held
     }
 }
 
