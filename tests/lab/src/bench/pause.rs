@@ -53,7 +53,8 @@ pub(super) fn measure(
             false => (&mut too_long, "the VIP"),
         };
         *bound = pause;
-        screen.note(&format!("a pause of {pause:.0?} moves {outcome}"));
+        let pause = pause.as_millis();
+        screen.note(&format!("a pause of {pause} ms moves {outcome}"));
     }
     let overlap = cluster.breach(start..Instant::now())?;
     ensure!(
