@@ -140,14 +140,16 @@ async fn stream(transport: &Transport, member: &Member, sets: &Sets) -> Result<I
                 //
                 // Compare with `!=`, because the revision goes backwards if etcd is restored from a
                 // snapshot.
-                announce(sets, revision, &|_, last| revision != last);
+                announce(lock(sets).values(), revision, |last| revision != last);
             }
         } else {
             let changed = answer.events.iter().filter_map(|event| event.key.as_ref());
-            let changed = Vec::from_iter(changed.map(|entry| String::from_utf8_lossy(&entry.key)));
+            let changed =
+                changed.flat_map(|entry| Keys::containing(&String::from_utf8_lossy(&entry.key)));
+            let sets = lock(sets);
             // Every member reports the same change, so ignore revisions that were already seen.
-            announce(sets, revision, &|set, last| {
-                revision > last && changed.iter().any(|key| set.has(key))
+            announce(changed.filter_map(|set| sets.get(&set)), revision, |last| {
+                revision > last
             });
         }
         message = reply.next().await.inspect_err(|_| wake_all(sets))?;
@@ -155,15 +157,19 @@ async fn stream(transport: &Transport, member: &Member, sets: &Sets) -> Result<I
 }
 
 fn wake_all(sets: &Sets) {
-    announce(sets, 0, &|_, _| true);
+    announce(lock(sets).values(), 0, |_| true);
 }
 
-/// Wakes the watches of each key set for which `is_new` returns true. `is_new` receives the set
-/// and the revision of its last event.
-fn announce(sets: &Sets, revision: u64, is_new: &dyn Fn(&Keys, u64) -> bool) {
-    for (set, updates) in &*lock(sets) {
+/// Wakes the watches of each of `sets` for which `is_new` returns true. `is_new` receives the
+/// revision of the set's last event.
+fn announce<'a>(
+    sets: impl Iterator<Item = &'a watch::Sender<u64>>,
+    revision: u64,
+    is_new: impl Fn(u64) -> bool,
+) {
+    for updates in sets {
         let last = *updates.borrow();
-        if is_new(set, last) {
+        if is_new(last) {
             updates.send_replace(revision);
         }
     }

@@ -31,6 +31,18 @@ impl Keys {
         [Self::Lock(key.to_owned()), Self::Entries(key.to_owned())]
     }
 
+    /// Returns every set that [`has`](Self::has) `key`. Looking these up is much cheaper than testing
+    /// each watched set, of which a process may have thousands.
+    pub(super) fn containing(key: &str) -> Vec<Self> {
+        let mut sets = vec![Self::One(key.to_owned()), Self::Lock(key.to_owned())];
+        for (slash, _) in key.match_indices('/') {
+            sets.extend(Self::of_group(&key[..slash]));
+            sets.push(Self::Below(key[..=slash].to_owned()));
+        }
+        sets.retain(|set| set.has(key));
+        sets
+    }
+
     pub(super) fn ranges(&self) -> Vec<Range> {
         match self {
             Self::Lock(key) => {
@@ -112,6 +124,30 @@ impl Seen {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn lookup_by_key_finds_exactly_the_sets_that_contain_it() {
+        let LockNames { holder, lock, .. } = LockNames::of("vip/web");
+        let keys = [
+            "vip",
+            "vip/web",
+            "vip/web2",
+            "vip/web/",
+            "vip/web/drain/ä",
+            &holder,
+            &lock,
+        ];
+        let sets = keys.into_iter().flat_map(|key| {
+            let others = [Keys::One(key.to_owned()), Keys::Below(format!("{key}/"))];
+            Keys::of_group(key).into_iter().chain(others)
+        });
+        for set in sets {
+            for key in keys {
+                let is_found = Keys::containing(key).contains(&set);
+                assert_eq!(is_found, set.has(key), "{key} in {set:?}");
+            }
+        }
+    }
 
     #[test]
     fn watch_index_changes_only_on_key_change_or_store_restore() {
