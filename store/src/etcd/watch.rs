@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use tokio::sync::oneshot;
-use tokio::time::{sleep, timeout_at};
+use tokio::time::timeout_at;
 use vip_base::lock::lock;
 use vip_core::election::call::Failure;
 
@@ -18,11 +18,6 @@ use crate::explanation::unavailable;
 /// A watch stops waiting for changes this long before its timeout. A change at the last moment
 /// triggers a read of the keys, which then still has time to finish.
 const SLACK: Duration = Duration::from_secs(1);
-
-/// How long a read waits for those of other watches, if requests are sent from a separate thread.
-/// That thread would otherwise send one request for each watch, and the thousands of requests
-/// during a mass handover would delay the handovers themselves.
-const GATHER: Duration = Duration::from_millis(10);
 
 impl Client {
     /// Emulates a blocking query: waits until `keys` have changed or `wait` has elapsed, and then
@@ -83,9 +78,6 @@ impl Client {
     }
 
     async fn read_queued(self) {
-        if self.has_own_thread() {
-            sleep(GATHER).await;
-        }
         let queue = std::mem::take(&mut *lock(self.queued_reads()));
         let timeout = queue.iter().map(|request| request.deadline.left()).min();
         let sets = Vec::from_iter(queue.iter().map(|request| request.keys.clone()));
