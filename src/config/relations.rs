@@ -19,14 +19,22 @@ use super::process::Process;
 use super::report::{Fault, Findings, WarningKind};
 use super::scale::{LongTimes, MANY_GROUPS, MANY_IPV6_ADDRESSES};
 use super::session::{MAX_TTL, MIN_LOCK_DELAY_WITHOUT_VOTERS, MIN_TTL};
-use super::{CheckMode, KernelLease, Probe, ProbeTarget};
+use super::{CheckMode, KernelLease, Peers, Probe, ProbeTarget};
 
 /// With a shorter TTL, a busy agent or host would be mistaken for a dead daemon.
 const MIN_LIVENESS_TTL: Duration = Duration::from_secs(1);
 
-/// The minimum lock-delay with `manage-vip`. A shorter one would span too few heartbeats at the
-/// default interval.
+/// The usual minimum of the lock-delay with `manage-vip`. A shorter one would span too few
+/// heartbeats at the default interval.
 const MIN_LOCK_DELAY_MANAGED: Duration = Duration::from_millis(250);
+
+/// The minimum lock-delay with frequent heartbeats. The lease's safety margin takes 51 ms of it, and
+/// the fence rounds the rest down to 60 ms. If a standby dies, the leader needs four heartbeats to
+/// notice, and must then get a longer lease from the store within those 60 ms.
+const MIN_LOCK_DELAY_WITH_FREQUENT_HEARTBEATS: Duration = Duration::from_millis(120);
+
+/// How many heartbeats must fit into a lock-delay below [`MIN_LOCK_DELAY_MANAGED`].
+const FREQUENT_HEARTBEATS: u32 = 10;
 
 /// A warning is given if the groups' trigger keys have more than this many different parent
 /// prefixes, such as `vips` in `vips/web`. Watching each prefix takes two connections to the Consul
@@ -40,6 +48,7 @@ pub(super) fn check(
     process: &Process,
     groups: &[Draft<'_>],
     probe: Option<&Sourced<Probe>>,
+    peers: Option<Peers>,
 ) -> Option<LongTimes> {
     let (store, manage_vip, findings) = (reader.store, reader.manage_vip, &mut reader.findings);
     let lease = process.kernel_lease.as_ref().filter(|_| manage_vip);
@@ -50,7 +59,12 @@ pub(super) fn check(
     let min_lock_delay = match lease.map(|lease| lease.value) {
         _ if !manage_vip => Duration::ZERO,
         Some(KernelLease::Off) => MIN_LOCK_DELAY_WITHOUT_VOTERS,
-        Some(KernelLease::Auto) | None => MIN_LOCK_DELAY_MANAGED,
+        Some(KernelLease::Auto) | None => peers.map_or(MIN_LOCK_DELAY_MANAGED, |peers| {
+            (peers.interval * FREQUENT_HEARTBEATS).clamp(
+                MIN_LOCK_DELAY_WITH_FREQUENT_HEARTBEATS,
+                MIN_LOCK_DELAY_MANAGED,
+            )
+        }),
     };
     let by_kernel = lease.is_some_and(|lease| lease.value == KernelLease::Auto);
     let mut earlier = Earlier::default();

@@ -197,7 +197,8 @@ pub enum Fault {
     Interval,
     #[error(
         "is too short with --manage-vip, because the leader could not renew its lease in time; \
-         use 250ms or more, or 1s or more with --kernel-lease=off"
+         use 250ms or more, or 120ms or more with a peer-interval of at most a tenth of that; \
+         --kernel-lease=off needs 1s or more"
     )]
     LockDelayBelowLease,
     #[error("needs a check to watch; set check-id, or remove check-mode")]

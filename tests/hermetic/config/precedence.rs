@@ -296,6 +296,27 @@ fn short_lock_delay_causes_no_config_warning() {
 }
 
 #[test]
+fn lock_delay_below_250_ms_needs_ten_heartbeats() {
+    for (lock_delay, flag, is_accepted) in [
+        ("120ms", "--peer-interval=10ms", true),
+        ("120ms", "--peer-interval=12ms", true),
+        ("200ms", "--peer-interval=20ms", true),
+        ("250ms", "--peer-interval=1s", true),
+        ("250ms", "--peer-watch=off", true),
+        ("119ms", "--peer-interval=10ms", false),
+        ("120ms", "--peer-interval=13ms", false),
+        ("249ms", "--peer-interval=50ms", false),
+        ("249ms", "--peer-watch=off", false),
+    ] {
+        let host = Host::minimal("ip: 192.168.0.9\ninterface: bond0\n")
+            .argument("--manage-vip")
+            .argument(format!("--lock-delay={lock_delay}"))
+            .argument(flag);
+        assert_eq!(host.load().is_ok(), is_accepted, "{lock_delay} {flag}");
+    }
+}
+
+#[test]
 fn lock_delay_not_longer_than_vip_manager_interval_causes_warning() {
     for (interval, typed, lock_delay, warned) in [
         ("1000", None, 2000, 0),

@@ -16,7 +16,7 @@ const TUNED: [&str; 2] = ["--lock-delay=250ms", "--health-interval=50ms"];
 /// The flags of `ours-fastest`, in addition to those of `ours`.
 const FASTEST: [&str; 3] = [
     "--lock-delay=120ms",
-    "--peer-interval=12ms",
+    "--peer-interval=10ms",
     "--health-interval=50ms",
 ];
 /// The flag that makes the daemon check the service itself.
@@ -34,7 +34,7 @@ pub(super) enum Stack {
     OursEtcd,
     /// vip-elector with a lock-delay of 250 ms
     OursTuned,
-    /// vip-elector with the shortest lock-delay, 120 ms, and a heartbeat every 12 ms
+    /// vip-elector with the shortest lock-delay, 120 ms, and a heartbeat every 10 ms
     OursFastest,
     /// The vip-elector of --with, with every default
     Other,
