@@ -6,6 +6,7 @@ pub(crate) mod leftover;
 mod nftables;
 mod traffic;
 
+use std::io::{self, Write};
 use std::net::{IpAddr, UdpSocket};
 use std::time::{Duration, Instant};
 
@@ -57,6 +58,35 @@ pub(crate) async fn ends(world: World) -> Outcome {
         std::thread::sleep(millis(20));
         assert_eq!(frames.from(vip.address())?, 0, "{address}");
     }
+    Ok(())
+}
+
+/// Measures when the last datagram passes, relative to the end of a lease, and prints the range.
+/// The lease is only 1 ms longer than one of the fence's timeouts, so rounding hides no lateness.
+pub(crate) async fn mutes_within_margin(world: World) -> Outcome {
+    const ROUNDS: usize = 50;
+    /// The part of the lease's safety margin that does not depend on the lock-delay.
+    const MARGIN_MS: f64 = 50.0;
+    let netlink = Netlink::open()?;
+    let eth0 = link(&netlink, "eth0").await?;
+    let fence = Fence::open()?;
+    let vip = host(ADDRESSES[0])?;
+    let traffic = Traffic::new(&world, vip.address())?;
+    take(&fence, &netlink, &eth0, vip, Lease::of(100))?;
+    let mut lateness = Vec::new();
+    for _ in 0..ROUNDS {
+        let lease = Lease::of(61);
+        fence.revive(vip.address(), || lease.left())?;
+        let sent = traffic.run(millis(130), || Ok(()))?;
+        let last_arrived = sent.iter().rfind(|(_, arrived)| *arrived);
+        lateness.extend(last_arrived.map(|(at, _)| lease.milliseconds_past_end(*at)));
+    }
+    assert!(lateness.len() > ROUNDS / 2, "the VIP was rarely unmuted");
+    lateness.sort_by(f64::total_cmp);
+    let [min, median, max] = [0, lateness.len() / 2, lateness.len() - 1].map(|at| lateness[at]);
+    let range = format!("{min:+.1}/{median:+.1}/{max:+.1} ms");
+    writeln!(io::stderr(), "muted relative to the lease's end: {range}")?;
+    assert!(max < MARGIN_MS, "{range}");
     Ok(())
 }
 

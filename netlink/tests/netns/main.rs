@@ -164,6 +164,10 @@ fn main() -> ExitCode {
         .with_ignored_flag(!vip_lab::busy::may_hold_rtnl()),
         trial("fence_mutes_vip_when_lease_expires", fence::ends),
         trial(
+            "fence_mutes_vip_within_safety_margin_of_lease",
+            fence::mutes_within_margin,
+        ),
+        trial(
             "fence_renewal_extends_lease_but_does_not_unmute",
             fence::renewed,
         ),

@@ -32,6 +32,11 @@ impl Lease {
     pub(super) fn left(self) -> Duration {
         self.0.saturating_duration_since(Instant::now())
     }
+
+    /// Returns how long after the lease's end `at` is. The result is negative for an earlier time.
+    pub(super) fn milliseconds_past_end(self, at: Instant) -> f64 {
+        (at.duration_since(self.0).as_secs_f64() - self.0.duration_since(at).as_secs_f64()) * 1e3
+    }
 }
 
 /// Datagrams from the peer to an address of this host.
