@@ -304,3 +304,18 @@ fn standby_status_mentions_a_lost_leader_only_if_a_leader_was_actually_lost() {
     );
     assert!(why(LockDelay::Unlisted(NOW)).contains("lost leader"));
 }
+
+#[test]
+fn hosts_renew_unchanged_reports_together() {
+    let mut site = Site::new();
+    let mut written_at = |[a, b, c]: [u64; 3]| {
+        (site.a.checks.at, site.b.checks.at, site.c.checks.at) = (a, b, c);
+        site.codes();
+        ["a", "b", "c"].map(|host| site.keys[&format!("reports/{host}")]["at"].clone())
+    };
+    assert_eq!(written_at([1000, 1000, 1000]), [1000, 1000, 1000]);
+    assert_eq!(written_at([1045, 1059, 1015]), [1000, 1000, 1000]);
+    // Host b's report is due, and host a joins in. Host c's clock shows its report as too recent.
+    assert_eq!(written_at([1045, 1060, 1015]), [1045, 1060, 1000]);
+    assert_eq!(written_at([1075, 1075, 1030]), [1045, 1060, 1030]);
+}

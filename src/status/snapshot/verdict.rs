@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
 use vip_base::lock::lock;
@@ -240,7 +241,9 @@ impl Snapshot {
         loop {
             let content = serde_json::to_vec(&report).ok()?;
             if content.len() <= MAX_REPORT {
-                let is_due = stored.at.is_none_or(|at| at.abs_diff(checks.at) >= renewal);
+                let is_due = stored
+                    .at
+                    .is_none_or(|at| needs_renewal(at, checks.at, renewal, entries));
                 return (is_due
                     || report
                         != HostReport {
@@ -497,6 +500,23 @@ impl Snapshot {
             .map(|reason| reason.if_lost(self.leader()))
             .collect()
     }
+}
+
+/// Returns whether an unchanged report from the time `written_at` is to be rewritten at `now`. All
+/// values are in seconds.
+///
+/// That is so after `interval`, or after half of it if another host has renewed its report since.
+/// The hosts of a group therefore renew together. Every write makes each host reread the group, but
+/// one read covers all writes that arrive close together.
+fn needs_renewal(written_at: u64, now: u64, interval: u64, entries: &GroupRead) -> bool {
+    let age = written_at.abs_diff(now);
+    let is_renewed = |(_, content): &(_, Arc<[u8]>)| {
+        let at = serde_json::from_slice::<HostReport>(content)
+            .ok()
+            .and_then(|report| report.at);
+        at.is_some_and(|at| at.saturating_sub(written_at) >= interval / 2)
+    };
+    age >= interval || age >= interval / 2 && entries.reports.iter().any(is_renewed)
 }
 
 fn is_refusal(problem: &StoreProblem) -> bool {
