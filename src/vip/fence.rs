@@ -162,6 +162,8 @@ impl<K: KernelFence> AddressFence<K> {
             };
             runtime.block_on(async {
                 let opened = open().map(Arc::new);
+                // Building the rules has left 1.5 MB of free memory in this thread's malloc arena.
+                vip_netlink::heap::trim();
                 privileges::keep_net_admin();
                 let _ = opened_tx.send(match &opened {
                     Ok(kernel) => Ok(Arc::clone(kernel)),
