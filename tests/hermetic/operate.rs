@@ -95,24 +95,27 @@ fn status_reads_200_groups_with_few_requests() {
 
 #[test]
 fn doctor_reads_each_group_once() {
-    let names: Vec<String> = (0..20).map(|number| format!("vip/{number}")).collect();
-    let names: Vec<&str> = names.iter().map(String::as_str).collect();
-    let (consul, config_dir) = (Consul::with(led(&names)), config_dir(names.iter().copied()));
-    let (_, text) = code_and_output(&consul.run(config_dir.path(), &["doctor", "--json"]));
-    assert!(
-        !text.contains("cannot determine whether a failover would work"),
-        "{text}"
-    );
+    // A few groups are read one by one, and many in one transaction.
+    for (groups, transactions, reads) in [(3, 0, 1), (20, 1, 0)] {
+        let names: Vec<String> = (0..groups).map(|number| format!("vip/{number}")).collect();
+        let names: Vec<&str> = names.iter().map(String::as_str).collect();
+        let (consul, config_dir) = (Consul::with(led(&names)), config_dir(names.iter().copied()));
+        let (_, text) = code_and_output(&consul.run(config_dir.path(), &["doctor", "--json"]));
+        assert!(
+            !text.contains("cannot determine whether a failover would work"),
+            "{text}"
+        );
 
-    let asked = consul.paths();
-    let count = |path: &str| asked.iter().filter(|one| *one == path).count();
-    assert_eq!(count("/v1/session/list"), 1);
-    assert_eq!(count("/v1/health/service/vip-elector"), 1);
-    assert_eq!(count("/v1/txn"), 0);
-    for name in names {
-        assert!(text.contains(&format!("{name} is held by web1")), "{text}");
-        assert_eq!(count(&format!("/v1/kv/{name}")), 1, "{asked:?}");
-        assert_eq!(count(&format!("/v1/kv/{name}/")), 1, "{asked:?}");
+        let asked = consul.paths();
+        let count = |path: &str| asked.iter().filter(|one| *one == path).count();
+        assert_eq!(count("/v1/session/list"), 1);
+        assert_eq!(count("/v1/health/service/vip-elector"), 1);
+        assert_eq!(count("/v1/txn"), transactions);
+        for name in names {
+            assert!(text.contains(&format!("{name} is held by web1")), "{text}");
+            assert_eq!(count(&format!("/v1/kv/{name}")), reads, "{asked:?}");
+            assert_eq!(count(&format!("/v1/kv/{name}/")), reads, "{asked:?}");
+        }
     }
 }
 

@@ -130,7 +130,8 @@ fn unreachable_stores_are_awaited_concurrently() {
     // Run sequentially, the four timeouts would take 20 s.
     assert!(began.elapsed() < Duration::from_secs(15), "{text}");
     assert_eq!(status, Some(1), "{text}");
-    assert_eq!(text.matches("  web2 (this host) is ").count(), 4, "{text}");
+    let joining = "  web2 (this host) has been trying to join";
+    assert_eq!(text.matches(joining).count(), 4, "{text}");
 }
 
 /// Returns the keys containing `part` that clients have tried to write, sorted.
