@@ -28,10 +28,10 @@ const MIN_LIVENESS_TTL: Duration = Duration::from_secs(1);
 /// heartbeats at the default interval.
 const MIN_LOCK_DELAY_MANAGED: Duration = Duration::from_millis(250);
 
-/// The minimum lock-delay with frequent heartbeats. The lease's safety margin takes 51 ms of it, and
-/// the fence rounds the rest down to 60 ms. If a standby dies, the leader needs four heartbeats to
-/// notice, and must then get a longer lease from the store within those 60 ms.
-const MIN_LOCK_DELAY_WITH_FREQUENT_HEARTBEATS: Duration = Duration::from_millis(120);
+/// The minimum lock-delay with frequent heartbeats. The lease's safety margin takes 52 ms of it, and
+/// the fence rounds the rest down to 80 ms. If a standby dies, the leader needs four heartbeats to
+/// notice, and must then get a longer lease from the store within those 80 ms.
+const MIN_LOCK_DELAY_WITH_FREQUENT_HEARTBEATS: Duration = Duration::from_millis(150);
 
 /// How many heartbeats must fit into a lock-delay below [`MIN_LOCK_DELAY_MANAGED`].
 const FREQUENT_HEARTBEATS: u32 = 10;

@@ -14,6 +14,10 @@ use crate::status::GroupReport;
 /// longer than the measured one.
 const MARGIN: Duration = Duration::from_millis(500);
 
+/// The lower limit of that margin, which is otherwise at most half of the lock-delay. The lease's
+/// own margin and the fence's rounding do not shrink with the lock-delay.
+const MIN_MARGIN: Duration = Duration::from_millis(100);
+
 /// Adds a finding about the longest process pause that `daemon` reports. `params` are the parameters
 /// of the daemon's shortest lease.
 pub(super) fn evaluate(daemon: &GroupReport, params: LeaseParams, findings: &mut Findings) {
@@ -26,7 +30,7 @@ pub(super) fn evaluate(daemon: &GroupReport, params: LeaseParams, findings: &mut
 fn evaluate_pause(pause: Duration, params: LeaseParams, findings: &mut Findings) {
     let (ms, delay) = (pause.as_millis(), params.lock_delay());
     let what = format!("the daemon was paused for up to {ms} ms in the last day or two");
-    if pause + MARGIN.min(delay / 2) <= delay {
+    if pause + (delay / 2).clamp(MIN_MARGIN, MARGIN) <= delay {
         return findings.ok(
             Subject::Pauses,
             format!(
@@ -77,6 +81,8 @@ mod tests {
             (400, 850, Level::Ok, ""),
             (450, 850, Level::Warning, "set lock-delay: 2s under"),
             (1490, 850, Level::Warning, "set lock-delay: 2s under"),
+            (50, 150, Level::Ok, ""),
+            (70, 150, Level::Warning, "set lock-delay: 2s under"),
             (1490, 2000, Level::Ok, ""),
             (1600, 2000, Level::Warning, "set lock-delay: 3s under"),
             (

@@ -197,7 +197,7 @@ pub enum Fault {
     Interval,
     #[error(
         "is too short with --manage-vip, because the leader could not renew its lease in time; \
-         use 250ms or more, or 120ms or more with a peer-interval of at most a tenth of that; \
+         use 250ms or more, or 150ms or more with a peer-interval of at most a tenth of that; \
          --kernel-lease=off needs 1s or more"
     )]
     LockDelayBelowLease,

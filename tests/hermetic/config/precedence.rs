@@ -298,13 +298,13 @@ fn short_lock_delay_causes_no_config_warning() {
 #[test]
 fn lock_delay_below_250_ms_needs_ten_heartbeats() {
     for (lock_delay, flag, is_accepted) in [
-        ("120ms", "--peer-interval=10ms", true),
-        ("120ms", "--peer-interval=12ms", true),
+        ("150ms", "--peer-interval=10ms", true),
+        ("150ms", "--peer-interval=15ms", true),
         ("200ms", "--peer-interval=20ms", true),
         ("250ms", "--peer-interval=1s", true),
         ("250ms", "--peer-watch=off", true),
-        ("119ms", "--peer-interval=10ms", false),
-        ("120ms", "--peer-interval=13ms", false),
+        ("149ms", "--peer-interval=10ms", false),
+        ("150ms", "--peer-interval=16ms", false),
         ("249ms", "--peer-interval=50ms", false),
         ("249ms", "--peer-watch=off", false),
     ] {

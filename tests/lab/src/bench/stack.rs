@@ -15,8 +15,8 @@ use super::keepalived::{Adverts, Instance};
 const TUNED: [&str; 2] = ["--lock-delay=250ms", "--health-interval=50ms"];
 /// The flags of `ours-fastest`, in addition to those of `ours`.
 const FASTEST: [&str; 3] = [
-    "--lock-delay=120ms",
-    "--peer-interval=10ms",
+    "--lock-delay=150ms",
+    "--peer-interval=15ms",
     "--health-interval=50ms",
 ];
 /// The flag that makes the daemon check the service itself.
@@ -34,7 +34,7 @@ pub(super) enum Stack {
     OursEtcd,
     /// vip-elector with a lock-delay of 250 ms
     OursTuned,
-    /// vip-elector with the shortest lock-delay, 120 ms, and a heartbeat every 10 ms
+    /// vip-elector with the shortest lock-delay, 150 ms, and a heartbeat every 15 ms
     OursFastest,
     /// The vip-elector of --with, with every default
     Other,
