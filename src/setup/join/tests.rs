@@ -93,13 +93,16 @@ fn join_file_from_older_release_installs_the_expected_config_files() {
 }
 
 #[test]
-fn join_installs_same_files_as_version_0_8_did_for_every_kind_of_host() {
-    let samples = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/released/d600da71/setup");
-    for file in ["lb1.join", "arb.join", "later/lb3.join"] {
-        let join: JoinFile = read(&samples.join(file)).unwrap();
-        let root = tempfile::tempdir().unwrap();
-        write_below(root.path(), &join, &join.machine.groups).unwrap();
-        assert_installed(root.path(), &samples.join(&join.machine.name));
+fn join_installs_same_files_as_versions_0_8_and_0_9_did_for_every_kind_of_host() {
+    for release in ["d600da71", "0.9.0"] {
+        let samples =
+            Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("tests/released/{release}/setup"));
+        for file in ["lb1.join", "arb.join", "later/lb3.join"] {
+            let join: JoinFile = read(&samples.join(file)).unwrap();
+            let root = tempfile::tempdir().unwrap();
+            write_below(root.path(), &join, &join.machine.groups).unwrap();
+            assert_installed(root.path(), &samples.join(&join.machine.name));
+        }
     }
 }
 

@@ -418,7 +418,7 @@ fn reason_codes_of_version_0_5_are_unchanged() {
 }
 
 #[test]
-fn reason_codes_of_versions_0_7_and_0_8_are_unchanged() {
+fn reason_codes_of_versions_0_7_to_0_9_are_unchanged() {
     for (name, kind_index, kind) in [
         ("6908982d/status-marks", "reasons/1", Kind::Removed),
         ("6908982d/status-marks", "reasons/2", Kind::NewAddress),
@@ -437,6 +437,10 @@ fn reason_codes_of_versions_0_7_and_0_8_are_unchanged() {
         ("d600da71/command-notes", "reasons/0", Kind::EditedFile),
         ("d600da71/command-notes", "notes/0", Kind::CheckWarns),
         ("d600da71/command-notes", "notes/2", Kind::UnreadFile),
+        ("0.9.0/command-notes", "reasons/0", Kind::EditedFile),
+        ("0.9.0/command-notes", "notes/0", Kind::CheckWarns),
+        ("0.9.0/command-notes", "notes/2", Kind::UnreadFile),
+        ("0.9.0/status-store-notice", "reasons/0", Kind::StoreSilent),
     ] {
         let root = env!("CARGO_MANIFEST_DIR");
         let path = format!("{root}/tests/released/{name}.json");

@@ -187,11 +187,15 @@ fn history_from_released_versions_round_trips() {
     let etcd = include_str!("../../../tests/released/597231f5/etcd.json");
     let consul_0_8 = include_str!("../../../tests/released/d600da71/consul.json");
     let etcd_0_8 = include_str!("../../../tests/released/d600da71/etcd.json");
+    let consul_0_9 = include_str!("../../../tests/released/0.9.0/consul.json");
+    let etcd_0_9 = include_str!("../../../tests/released/0.9.0/etcd.json");
     for (sample, list, name, value) in [
         (consul, "/below", "Key", "Value"),
         (etcd, "", "key", "value"),
         (consul_0_8, "/below", "Key", "Value"),
         (etcd_0_8, "", "key", "value"),
+        (consul_0_9, "/below", "Key", "Value"),
+        (etcd_0_9, "", "key", "value"),
     ] {
         let sample: serde_json::Value = sample.parse().unwrap();
         let mut entries = sample.pointer(list).unwrap().as_array().unwrap().iter();

@@ -4,7 +4,9 @@
 use serde_json::Value;
 use vip_elector::config::Config;
 
-use super::release::{EARLY_V0_6, EARLY_V0_7, Release, V0_1, V0_2, V0_3, V0_4, V0_5, V0_7, V0_8};
+use super::release::{
+    EARLY_V0_6, EARLY_V0_7, Release, V0_1, V0_2, V0_3, V0_4, V0_5, V0_7, V0_8, V0_9,
+};
 use crate::config::Host;
 
 #[test]
@@ -121,6 +123,9 @@ fn files_installed_by_join_keep_their_meaning() {
         (V0_8, "setup/lb1", "setup/lb1.join", "vip", 2, &[reclaims, "priority: 150"]),
         (V0_8, "setup/arb", "setup/arb.join", "vip", 2, &[witness]),
         (V0_8, "setup/lb3", "setup/later/lb3.join", "vip", 2, &["peer-listen: 10.77.0.14:8547"]),
+        (V0_9, "setup/lb1", "setup/lb1.join", "vip", 2, &[reclaims, "priority: 150"]),
+        (V0_9, "setup/arb", "setup/arb.join", "vip", 2, &[witness]),
+        (V0_9, "setup/lb3", "setup/later/lb3.join", "vip", 2, &["peer-listen: 10.77.0.14:8547"]),
     ];
     for &(release, root, join, name, vips, settings) in samples {
         let config = load_installed(release, root, join, name);
@@ -145,7 +150,14 @@ fn files_installed_by_join_keep_their_meaning() {
 
 #[test]
 fn shared_file_of_init_is_installed_unchanged() {
-    for (release, machine) in [(V0_7, "b"), (V0_7, "c"), (V0_8, "lb1"), (V0_8, "arb")] {
+    for (release, machine) in [
+        (V0_7, "b"),
+        (V0_7, "c"),
+        (V0_8, "lb1"),
+        (V0_8, "arb"),
+        (V0_9, "lb1"),
+        (V0_9, "arb"),
+    ] {
         let installed = release.text(&format!("setup/{machine}/etc/vip-elector/vip.yml"));
         assert_eq!(installed, release.text("setup/addresses/vip.yml"));
     }

@@ -1,4 +1,4 @@
-//! Tests that the previous release's datagrams between electors are read and written unchanged.
+//! Tests that the datagrams between electors of 0.8 and 0.9 are read and written unchanged.
 //!
 //! Next to its bytes, each sample lists the values in them that differ from run to run.
 
@@ -13,16 +13,26 @@ use vip_elector::peers::wire::inquiry::Inquiry;
 use vip_elector::peers::wire::{Key, Unverified, group_id, list, vouch};
 
 use super::KEY;
-use super::release::PREVIOUS;
+use super::release::{FULL_SETS, V0_8, V0_9};
 
 #[test]
 fn every_datagram_kind_matches_previous_release_byte_for_byte() {
-    let samples = PREVIOUS.json("datagrams.json");
-    let samples = samples.as_object().unwrap();
-    assert_eq!(samples.len(), 10);
-    for (kind, sample) in samples {
-        assert_kind(kind, sample);
+    for release in FULL_SETS {
+        let samples = release.json("datagrams.json");
+        let samples = samples.as_object().unwrap();
+        assert_eq!(samples.len(), if release == V0_8 { 10 } else { 11 });
+        for (kind, sample) in samples {
+            assert_kind(kind, sample);
+        }
     }
+}
+
+/// Both datagrams have the same kind, so receivers tell them apart by the sender.
+#[test]
+fn store_notice_is_probe_report_from_leader_itself() {
+    let samples = V0_9.json("datagrams.json");
+    let is_from_leader = |kind: &str| samples[kind]["from"] == samples[kind]["leader"];
+    assert_eq!(["store-notice", "asked"].map(is_from_leader), [true, false]);
 }
 
 fn assert_kind(kind: &str, sample: &Value) {
@@ -55,7 +65,7 @@ fn assert_kind(kind: &str, sample: &Value) {
         }),
         "given" => assert_message(Message::HandedOver { group }),
         "giving-way" => assert_message(Message::SteppingDown { group }),
-        "asked" => assert_message(Message::ProbeReport {
+        "asked" | "store-notice" => assert_message(Message::ProbeReport {
             group,
             silence: time(),
         }),

@@ -5,12 +5,12 @@ use std::time::Duration;
 use vip_core::election::candidate::{QUORUM_ENDS, is_demoted};
 use vip_core::election::lock::{FORCED, LockState};
 use vip_core::election::voters::Voters;
-use vip_store::admin::Attribution;
+use vip_store::admin::{Admin, Attribution};
 
-use super::KEY;
 use super::consul::Consul;
-use super::release::{Release, V0_1, V0_2, V0_3, V0_5};
+use super::release::{Release, V0_1, V0_2, V0_3, V0_5, V0_9};
 use super::stores::Keys;
+use super::{KEY, TIMEOUT};
 
 /// Returns each release's sample of a fully populated group, once for each store that has one.
 fn full_groups() -> impl Iterator<Item = (Release, Keys)> {
@@ -166,6 +166,25 @@ fn switchover_request_of_earlier_release_is_parsed() {
     for keys in later("switchover").chain(Keys::of_release(V0_1)) {
         assert_eq!(keys.group().request.unwrap().to.as_deref(), Some("web3"));
     }
+}
+
+/// The key `switchover-by` stays in the store after the leader has deleted the request.
+#[test]
+fn switchover_requester_is_parsed_and_is_not_mistaken_for_request() {
+    for keys in Keys::of_release(V0_9) {
+        let text = keys.text(&format!("{KEY}/switchover-by"));
+        let requester: Attribution = serde_json::from_str(&text).unwrap();
+        assert_eq!(requester.by, "root@vm");
+        assert!(keys.group().request.is_none());
+    }
+}
+
+#[tokio::test]
+async fn reason_codes_in_consul_service_are_parsed() {
+    let consul = Consul::start(&V0_9.text("consul-codes.json"));
+    let mut daemons = Admin::list_daemons(&consul.client, TIMEOUT).await.unwrap();
+    let reason = daemons.remove(0).not_leading.unwrap();
+    assert_eq!(reason.codes, ["foreign-address"]);
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! Tests that JSON output, metrics and hook variables keep every field of the previous release.
+//! Tests that JSON output, metrics and hook variables keep every field of 0.8 and 0.9.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -7,39 +7,45 @@ use std::sync::Arc;
 use serde_json::Value;
 use tokio::sync::{Notify, watch};
 use vip_elector::config::{HookKind, Hooks, MetricsDetail};
+use vip_elector::doctor;
+use vip_elector::doctor::report::{Findings, Subject};
 use vip_elector::hooks::state::HookState;
 use vip_elector::hooks::{self, About};
 use vip_elector::status::verdict::{State, Verdict};
 use vip_elector::status::{GroupReport, Report, Role};
 
 use super::consul::Consul;
-use super::release::{PREVIOUS, V0_5, V0_7, V0_8};
+use super::release::{FULL_SETS, Release, V0_5, V0_7, V0_8, V0_9};
 use super::{KEY, TIMEOUT, assert_has, assert_read_whole, assert_shaped};
 use crate::status::{NOW, leader, respond_to, view};
 
-/// Returns the JSON that a command prints when Consul has the keys of the previous release.
-fn json_output(command: &str) -> Value {
-    let consul = Consul::start(&PREVIOUS.text("consul.json"));
+/// Returns the JSON that a command prints when Consul has the keys of `release`.
+fn json_output(release: Release, command: &str) -> Value {
+    let consul = Consul::start(&release.text("consul.json"));
     consul.run(command).parse().unwrap()
 }
 
 #[test]
 fn status_command_prints_same_json_for_same_keys() {
-    let now = json_output("status --json");
-    let mut then = PREVIOUS.json("status-command.json");
-    // Compare only the types of `remarks` and `verdict`. Their values depend on the current time,
-    // and on Consul's servers, which the mock lacks.
-    let fields = then["groups"][0].as_object_mut().unwrap();
-    assert!(fields.remove("remarks").is_some() && now["groups"][0]["remarks"].is_array());
-    assert_read_whole::<Verdict>(&fields.remove("verdict").unwrap());
-    assert!(now["groups"][0]["verdict"].is_object());
-    assert_has(&now, &then);
+    for release in FULL_SETS {
+        let now = json_output(release, "status --json");
+        let mut then = release.json("status-command.json");
+        // Compare only the types of `remarks` and `verdict`. Their values depend on the current
+        // time, and on Consul's servers, which the mock lacks.
+        let fields = then["groups"][0].as_object_mut().unwrap();
+        assert!(fields.remove("remarks").is_some() && now["groups"][0]["remarks"].is_array());
+        assert_read_whole::<Verdict>(&fields.remove("verdict").unwrap());
+        assert!(now["groups"][0]["verdict"].is_object());
+        assert_has(&now, &then);
+    }
 }
 
 #[test]
 fn history_command_prints_same_json_for_same_keys() {
-    let now = json_output("history --json");
-    assert_has(&now, &PREVIOUS.json("history-command.json"));
+    for release in FULL_SETS {
+        let now = json_output(release, "history --json");
+        assert_has(&now, &release.json("history-command.json"));
+    }
 }
 
 /// The samples of 0.5 and 0.7 show faults that the newer ones do not.
@@ -52,6 +58,8 @@ fn verdict_and_daemon_report_of_status_command_keep_all_fields() {
         (V0_7, "mistakes", State::AtRisk),
         (V0_8, "notes", State::AtRisk),
         (V0_8, "site", State::Ready),
+        (V0_9, "notes", State::AtRisk),
+        (V0_9, "site", State::Ready),
     ] {
         let group = &release.json(&format!("command-{name}.json"))["groups"][0];
         assert_read_whole::<GroupReport>(&group["daemon"]);
@@ -62,6 +70,12 @@ fn verdict_and_daemon_report_of_status_command_keep_all_fields() {
 
 #[test]
 fn status_endpoint_keeps_all_fields() {
+    for release in FULL_SETS {
+        assert_status_keeps_fields(release);
+    }
+}
+
+fn assert_status_keeps_fields(release: Release) {
     let now = respond_to(&view(vec![leader(KEY)]), NOW, "/status").body;
     let now: Value = now.parse().unwrap();
     for (name, role, is_candidate, is_healthy) in [
@@ -72,7 +86,7 @@ fn status_endpoint_keeps_all_fields() {
         ("unhealthy", Role::Standby, false, false),
         ("follower", Role::Leader, true, true),
     ] {
-        let mut then = PREVIOUS.json(&format!("status-{name}.json"));
+        let mut then = release.json(&format!("status-{name}.json"));
         let group = assert_read_whole::<Report>(&then).groups.remove(0);
         assert_eq!(
             (group.role, group.candidate),
@@ -99,16 +113,75 @@ fn status_endpoint_keeps_fields_of_removed_and_new_vips() {
 }
 
 #[test]
-fn metrics_keep_all_series() {
-    for (detail, file) in [
-        (MetricsDetail::Groups, "metrics.txt"),
-        (MetricsDetail::Summary, "metrics-summary.txt"),
+fn status_endpoint_keeps_reason_codes() {
+    let report: Report = assert_read_whole(&V0_9.json("status-codes.json"));
+    assert_eq!(report.groups[0].why_codes, ["foreign-address"]);
+}
+
+#[test]
+fn status_endpoint_keeps_verdict_on_leader_that_cannot_reach_store() {
+    let sample = V0_9.json("status-store-notice.json");
+    let report: Report = assert_read_whole(&sample);
+    assert_eq!(report.groups[0].role, Role::Standby);
+    let verdict: Verdict = assert_read_whole(&sample["groups"][0]["verdict"]);
+    assert_eq!(verdict.state, State::AtRisk);
+}
+
+/// The trigger keys of the two daemons in the samples `*-several.json`.
+const SEVERAL: [&str; 2] = [KEY, "service/mail/leader"];
+
+#[test]
+fn status_and_history_of_several_daemons_have_same_shape_as_for_one() {
+    for (command, file) in [
+        ("status --json", "command-several.json"),
+        ("history --json", "history-several.json"),
     ] {
-        let mut view = view(vec![leader(KEY)]);
-        view.metrics = detail;
-        let [now, then] = [respond_to(&view, NOW, "/metrics").body, PREVIOUS.text(file)]
-            .map(|page| BTreeSet::from_iter(page.lines().filter_map(series)));
-        assert!(then.is_subset(&now), "{file}: {:?}", then.difference(&now));
+        let (now, mut then) = (json_output(V0_9, command), V0_9.json(file));
+        let groups = then["groups"].as_array_mut().unwrap();
+        assert_eq!(groups.len(), SEVERAL.len(), "{file}");
+        for (group, key) in groups.iter_mut().zip(SEVERAL) {
+            assert_eq!(group["group"], key, "{file}");
+            // The mock has neither a daemon nor Consul's servers, on which these fields depend.
+            let fields = group.as_object_mut().unwrap();
+            if let Some(daemon) = fields.remove("daemon") {
+                assert_eq!(assert_read_whole::<GroupReport>(&daemon).group, key);
+                assert_read_whole::<Verdict>(&fields.remove("verdict").unwrap());
+            }
+            assert_shaped(&now["groups"][0], group, file);
+        }
+    }
+}
+
+#[test]
+fn doctor_report_of_several_daemons_keeps_all_fields() {
+    let mut findings = Findings::of(Some(KEY));
+    findings.warning(Subject::Lock, "a problem", "a remedy");
+    let report = doctor::report::Report {
+        findings: findings.done(),
+        ..Default::default()
+    };
+    let now: Value = report.json().unwrap().parse().unwrap();
+    let then = V0_9.json("doctor-several.json");
+    assert_shaped(&now, &then, "doctor");
+
+    let findings = then["findings"].as_array().unwrap().iter();
+    let groups = BTreeSet::from_iter(findings.filter_map(|finding| finding["group"].as_str()));
+    assert_eq!(groups, SEVERAL.into());
+}
+
+#[test]
+fn metrics_keep_all_series() {
+    for release in FULL_SETS {
+        for (detail, file) in [
+            (MetricsDetail::Groups, "metrics.txt"),
+            (MetricsDetail::Summary, "metrics-summary.txt"),
+        ] {
+            let mut view = view(vec![leader(KEY)]);
+            view.metrics = detail;
+            let [now, then] = [respond_to(&view, NOW, "/metrics").body, release.text(file)]
+                .map(|page| BTreeSet::from_iter(page.lines().filter_map(series)));
+            assert!(then.is_subset(&now), "{file}: {:?}", then.difference(&now));
+        }
     }
 }
 
@@ -132,28 +205,22 @@ fn series(line: &str) -> Option<String> {
 
 #[tokio::test]
 async fn hooks_get_same_variables() {
-    for (role, reason, file) in [
-        (
-            HookKind::Leader,
-            "this host holds the lock",
-            "hook-leader.txt",
-        ),
-        (HookKind::Standby, "web1 leads", "hook-standby.txt"),
-        (
-            HookKind::Fault,
-            "this host is not healthy: drained",
-            "hook-fault.txt",
-        ),
-    ] {
-        assert_hook_gets(role, reason, &PREVIOUS.text(file)).await;
+    for release in FULL_SETS {
+        for (role, file) in [
+            (HookKind::Leader, "hook-leader.txt"),
+            (HookKind::Standby, "hook-standby.txt"),
+            (HookKind::Fault, "hook-fault.txt"),
+        ] {
+            assert_hook_gets(role, &release.text(file)).await;
+        }
     }
 }
 
 /// Runs the hook for `role`, and asserts that its environment has every line of `sample`.
-async fn assert_hook_gets(role: HookKind, reason: &str, sample: &str) {
-    let term = sample
-        .lines()
-        .find_map(|line| line.strip_prefix("VIP_ELECTOR_TERM=")?.parse().ok());
+async fn assert_hook_gets(role: HookKind, sample: &str) {
+    let variable = |prefix| sample.lines().find_map(|line| line.strip_prefix(prefix));
+    let reason = variable("VIP_ELECTOR_REASON=").unwrap();
+    let term = variable("VIP_ELECTOR_TERM=").unwrap().parse().ok();
     let directory = tempfile::tempdir().unwrap();
     let file = directory.path().join("variables");
     let command = format!("env | grep ^VIP_ELECTOR_ | sort >{}", file.display());

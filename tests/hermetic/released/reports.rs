@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 use vip_elector::status::verdict::HostReport;
 
 use super::assert_read_whole;
-use super::release::{EARLY_V0_7, V0_4, V0_5, V0_6, V0_7, V0_8};
+use super::release::{EARLY_V0_7, V0_4, V0_5, V0_6, V0_7, V0_8, V0_9};
 use super::stores::Keys;
 
 /// Each row has a sample, its number of reports, and a field that shows what the sample is for.
@@ -28,6 +28,10 @@ fn reports_of_every_release_keep_all_fields() {
         (V0_8, "etcd.json", 6, "/web7/failing", failing),
         (V0_8, "etcd-site.json", 4, "/lb1/links/lb2", json!("open")),
         (V0_8, "consul-notes.json", 2, "/web2/notes/0/code", json!("unread-file")),
+        (V0_9, "consul.json", 6, "/web7/failing", json!("health-command exited with status 1")),
+        (V0_9, "etcd.json", 6, "/web1/waits-for-new-addresses", json!(true)),
+        (V0_9, "etcd-site.json", 4, "/lb1/links/lb2", json!("open")),
+        (V0_9, "consul-notes.json", 2, "/web2/notes/0/code", json!("unread-file")),
     ];
     for (release, file, count, pointer, expected) in samples {
         let keys = Keys::load(release, file);

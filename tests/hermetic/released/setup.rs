@@ -11,7 +11,7 @@ use openssl::x509::{X509, X509VerifyResult};
 use serde_json::Value;
 
 use super::assert_has;
-use super::release::{PREVIOUS, Release, V0_4, V0_5, V0_7, V0_8};
+use super::release::{FULL_SETS, Release, V0_4, V0_5, V0_7, V0_8, V0_9};
 use crate::init::run;
 
 /// The fields of a `.join` file that `init --update` generates again.
@@ -19,11 +19,17 @@ const RENEWED: [&str; 3] = ["/site/ca", "/certificate", "/key"];
 
 #[test]
 fn init_writes_same_files_as_previous_release() {
+    for release in FULL_SETS {
+        assert_init_writes_same_files(release);
+    }
+}
+
+fn assert_init_writes_same_files(release: Release) {
     let directory = tempfile::tempdir().unwrap();
     let directory = directory.path();
     let source = "keepalived.conf";
     fs::copy(
-        PREVIOUS.path(&format!("setup/{source}")),
+        release.path(&format!("setup/{source}")),
         directory.join(source),
     )
     .unwrap();
@@ -45,12 +51,12 @@ fn init_writes_same_files_as_previous_release() {
         ("later/ca/site.json", of_site),
         ("later/lb3.join", of_join),
     ] {
-        let then = PREVIOUS.json(&format!("setup/{name}"));
+        let then = release.json(&format!("setup/{name}"));
         assert_same(&json(&directory.join(name)), then, random);
     }
 
     let now = fs::read_to_string(directory.join("addresses/vip.yml")).unwrap();
-    let then = PREVIOUS.text("setup/addresses/vip.yml");
+    let then = release.text("setup/addresses/vip.yml");
     for line in then.lines().filter(|line| !line.trim().starts_with('#')) {
         assert!(now.lines().any(|now| now == line), "{line}");
     }
@@ -65,6 +71,8 @@ fn update_keeps_site_and_ca_of_every_release() {
         (V0_7, "ca", "", &["b.join", "c.join"]),
         (V0_8, "ca", "", &["lb1.join", "arb.join"]),
         (V0_8, "later/ca", "", &["later/lb3.join"]),
+        (V0_9, "ca", "", &["lb1.join", "arb.join"]),
+        (V0_9, "later/ca", "", &["later/lb3.join"]),
     ] {
         let directory = tempfile::tempdir().unwrap();
         let ca = copy_ca(release, site, directory.path());

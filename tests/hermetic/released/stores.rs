@@ -178,7 +178,8 @@ fn consul_entry(key: &Value) -> (String, Entry) {
     (key["Key"].as_str().unwrap().into(), entry)
 }
 
-fn assert_content(now: &[u8], then: &[u8]) {
+/// Asserts that the value `now` equals the sample `then` or, for JSON, has all of its fields.
+pub(super) fn assert_content(now: &[u8], then: &[u8]) {
     let Ok(mut fields) = serde_json::from_slice::<Value>(then) else {
         return assert_eq!(now, then);
     };

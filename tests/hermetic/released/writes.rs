@@ -1,4 +1,4 @@
-//! Tests that this version writes the same keys, services and sessions as the previous release.
+//! Tests that this version writes the same keys, services and sessions as 0.8 and 0.9.
 //!
 //! Most tests write back what they have read from a sample, so they also fail if the reader drops
 //! a field.
@@ -14,15 +14,26 @@ use vip_store::etcd::lock::session_of;
 use vip_store::reason::NotLeadingReason;
 
 use super::consul::Consul;
-use super::release::{PREVIOUS, V0_5};
-use super::stores::{Keys, binding};
+use super::release::{FULL_SETS, Release, V0_5, V0_9};
+use super::stores::{Keys, assert_content, binding};
 use super::{KEY, TIMEOUT, assert_has};
+
+/// Returns the fully populated group of each full set of samples, once for each store.
+fn full_groups() -> impl Iterator<Item = Keys> {
+    FULL_SETS.into_iter().flat_map(Keys::of_release)
+}
+
+/// Returns the keys that each full set of samples has for the scenario `moment` in `later.json`.
+fn later(moment: &str) -> impl Iterator<Item = Keys> {
+    let releases = FULL_SETS.into_iter();
+    releases.flat_map(move |release| Keys::later(release, moment))
+}
 
 #[tokio::test]
 async fn lock_and_peer_list_are_written_as_in_previous_release() {
     // The newest sample of a leader-only voter list is that of 0.5.
     let leader_only = Keys::load(V0_5, "etcd-alone.json");
-    for keys in Keys::of_release(PREVIOUS).into_iter().chain([leader_only]) {
+    for keys in full_groups().chain([leader_only]) {
         let group = keys.group();
         let LockState::Held {
             by, value, index, ..
@@ -47,7 +58,7 @@ async fn lock_and_peer_list_are_written_as_in_previous_release() {
 
 #[tokio::test]
 async fn released_lock_is_unchanged() {
-    for keys in Keys::later(PREVIOUS, "released") {
+    for keys in later("released") {
         let change = Change::Release {
             session: session_of(1),
             registered: true,
@@ -59,7 +70,7 @@ async fn released_lock_is_unchanged() {
 
 #[tokio::test]
 async fn candidate_and_witness_entries_are_unchanged() {
-    for keys in Keys::of_release(PREVIOUS) {
+    for keys in full_groups() {
         let group = keys.group();
         assert_eq!((group.candidates.len(), group.witnesses.len()), (3, 1));
         for host in group.candidates.iter().chain(&group.witnesses) {
@@ -90,7 +101,7 @@ async fn candidate_and_witness_entries_are_unchanged() {
 
 #[tokio::test]
 async fn member_entries_are_unchanged() {
-    for keys in Keys::of_release(PREVIOUS) {
+    for keys in full_groups() {
         let members = keys.group().members;
         assert_eq!(members.len(), 3);
         for member in &members {
@@ -113,7 +124,7 @@ async fn member_entries_are_unchanged() {
 /// against the samples of both.
 #[tokio::test]
 async fn drains_known_hosts_and_reports_are_unchanged() {
-    for keys in Keys::of_release(PREVIOUS) {
+    for keys in full_groups() {
         let consul = Consul::start("{}");
         let client = &consul.client;
 
@@ -147,22 +158,38 @@ async fn switchover_request_is_unchanged() {
     let consul = Consul::start("{}");
     let _ = Admin::request_switchover(&consul.client, KEY, Some("web3"), "ada@web1", TIMEOUT).await;
     let key = format!("{KEY}/switchover");
-    for keys in Keys::later(PREVIOUS, "switchover") {
+    for keys in later("switchover") {
         assert_eq!(consul.written(&key), keys.text(&key));
     }
 }
 
 #[tokio::test]
+async fn switchover_requester_is_unchanged() {
+    let consul = Consul::start("{}");
+    let _ = Admin::request_switchover(&consul.client, KEY, Some("web3"), "root@vm", TIMEOUT).await;
+    let key = format!("{KEY}/switchover-by");
+    for keys in Keys::later(V0_9, "switchover") {
+        assert_content(consul.written(&key).as_bytes(), keys.text(&key).as_bytes());
+    }
+}
+
+#[tokio::test]
 async fn consul_service_and_session_are_unchanged() {
-    let (consul, sample) = (Consul::start("{}"), PREVIOUS.json("consul.json"));
+    for release in FULL_SETS {
+        assert_service_and_session_unchanged(release).await;
+    }
+}
+
+async fn assert_service_and_session_unchanged(release: Release) {
+    let (consul, sample) = (Consul::start("{}"), release.json("consul.json"));
     let web6 = &sample["services"][5];
     let service = &web6["Service"];
     let since = service["Meta"]["why-since"].as_str().unwrap().to_owned();
     let host = Writer {
-        machine: Keys::load(PREVIOUS, "consul.json").group().members[2].machine,
+        machine: Keys::load(release, "consul.json").group().members[2].machine,
         ..writer("web6")
     };
-    let why = "health-command 'false' exited with status 1".to_owned();
+    let why = service["Meta"]["why"].as_str().unwrap().to_owned();
     let binding = binding(
         &consul,
         host,

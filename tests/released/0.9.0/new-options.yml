@@ -1,0 +1,9 @@
+dcs-type: consul
+trigger-key: service/db/leader
+trigger-value: db1
+ip: 192.0.2.10/24
+interface: bond0
+vip-elector:
+  manage-vip: true
+  lock-delay: 150ms
+  peer-interval: 10ms
