@@ -449,8 +449,8 @@ fn of_vip_manager(group: &Group, is_stopped: bool, checks_vip: bool) -> Vec<Reas
         true => State::Down,
         false => State::Unknown,
     };
-    let remedy = "check that vip-manager runs on that host; in a container, run vip-elector with host \
-         networking";
+    let remedy = "after a move, wait for vip-manager's next poll; otherwise check that vip-manager runs on \
+         that host, and that vip-elector uses the host's network";
     let vips = group.unmanaged.iter();
     let missing = vips.filter(|vip| checks_vip && lacks_address(**vip));
     let missing =

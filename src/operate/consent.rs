@@ -77,8 +77,9 @@ impl<S: Admin> Operator<'_, S> {
         }
     }
 
-    /// Checks whether draining `host` would leave a group with no leader, or with only unhealthy
-    /// hosts. If so, warns, prompts or fails, depending on the `Consent`.
+    /// Checks whether draining `host` would leave a group with no leader, with only unhealthy
+    /// hosts, or with a leader whose vip-manager is stopped. If so, warns, prompts or fails,
+    /// depending on the `Consent`.
     pub(super) fn confirm_drain(&self, host: &str, views: &[GroupView]) -> Result<(), Error> {
         let resume = format!("vip-elector resume {}", shell_word(host));
         if let Some((groups, why)) = affected(views, |view| refuse::leaves_no_leader(view, host)) {
@@ -99,6 +100,18 @@ impl<S: Admin> Operator<'_, S> {
             );
             self.confirm_risk(host, &risk, &warning, "fix the service on another host")?;
         }
+        let is_at_risk = |view: &&GroupView| refuse::may_reach_stopped_vip_manager(view, host);
+        if let Some(view) = views.iter().find(is_at_risk) {
+            let (group, stopped) = (&view.group, view.without_vip_manager.join(", "));
+            let risk = format!(
+                "{group}: vip-manager is stopped on {stopped}, so no host may have the VIP after this drain"
+            );
+            let warning = format!(
+                "a host whose vip-manager is stopped may lead after this drain. To undo it: {resume}"
+            );
+            let advice = format!("start vip-manager on {stopped}");
+            self.confirm_risk(host, &risk, &warning, &advice)?;
+        }
         Ok(())
     }
 
@@ -117,7 +130,9 @@ impl<S: Admin> Operator<'_, S> {
             self.confirm_drain(host, &views)?;
             self.needed_hosts(host, &views).await?;
             let is_at_risk = |view| {
-                refuse::leaves_no_leader(view, host) || refuse::leaves_only_failing(view, host)
+                refuse::leaves_no_leader(view, host)
+                    || refuse::leaves_only_failing(view, host)
+                    || refuse::may_reach_stopped_vip_manager(view, host)
             };
             if views.iter().any(is_at_risk) {
                 consent = Consent::Given;

@@ -68,6 +68,13 @@ pub(super) fn switchover(
         let what = format!("{group} would be left without a leader: ");
         return quoting(what, copy.to_string());
     }
+    // Without a named target, the leader may choose any standby.
+    let mut stopped = view.without_vip_manager.iter();
+    if let Some(host) = stopped.find(|host| to.is_none_or(|to| to == *host)) {
+        return refuse(format!(
+            "vip-manager is stopped on {host}, so that host would not add the VIP; start vip-manager there, or name another host as the new leader"
+        ));
+    }
     let Some(to) = to else {
         let what = format!("there is no standby that could lead {group}");
         return match view.candidates().any(|host| is_fit_successor(view, host)) {
@@ -186,6 +193,11 @@ pub(super) fn leaves_only_failing(view: &GroupView, host: &str) -> bool {
     is_needed
         && healthy_hosts(view).all(|other| other == host)
         && expected_successor(view, host).is_some()
+}
+
+/// Returns whether a drain of this host may hand the lock to a standby whose vip-manager is stopped.
+pub(super) fn may_reach_stopped_vip_manager(view: &GroupView, host: &str) -> bool {
+    view.leader.as_deref() == Some(host) && !view.without_vip_manager.is_empty()
 }
 
 /// Returns another host that can lead the group once `host` is drained. Healthy hosts are

@@ -34,6 +34,7 @@ fn placement(view: &GroupView) -> Option<Placement> {
     let able = view.candidates().filter(|host| {
         host.fit
             && !host.drained
+            && !view.without_vip_manager.contains(&host.host)
             && host
                 .priority
                 .is_some_and(|priority| priority >= min_priority)

@@ -20,7 +20,9 @@ use crate::operate::text::{named, one_line, sentence, since_when, timestamp, wit
 use crate::status::leader::{HostEvidence, Viewer, current_leader};
 use crate::status::reported::{Reported, Statement};
 use crate::status::since::Since;
-use crate::status::verdict::{Election, HostReport, State, Verdict, VerdictFacts, evaluate};
+use crate::status::verdict::{
+    Election, HostReport, Kind, Reason, State, Verdict, VerdictFacts, evaluate,
+};
 use crate::status::{GroupReport, Role as Own, mistakes};
 use crate::wording;
 
@@ -114,8 +116,27 @@ pub fn build_view(
         hides_failing_check: of_store.hides_failing_check,
         ..VerdictFacts::of(data.daemon.as_ref())
     });
+    if verdict.reasons.iter().any(is_stopped_vip_manager) {
+        view.without_vip_manager = without_vip_manager(&view, &data.entries);
+    }
     set_verdict(&mut view, verdict);
     view
+}
+
+fn is_stopped_vip_manager(reason: &Reason) -> bool {
+    reason.is(Kind::NoVipManager)
+}
+
+/// Returns the standbys whose running daemon reports that vip-manager is stopped.
+fn without_vip_manager(view: &GroupView, entries: &GroupRead) -> Vec<String> {
+    let standbys = entries.candidates.iter().filter(|candidate| {
+        view.leader.as_ref() != Some(&candidate.value)
+            && HostReport::stored(entries, &candidate.value).is_some_and(|report| {
+                report.session == candidate.session.as_str()
+                    && report.reasons.iter().any(is_stopped_vip_manager)
+            })
+    });
+    standbys.map(|standby| standby.value.clone()).collect()
 }
 
 /// Returns true if all candidates have published their settings and no host has a health check.

@@ -70,6 +70,10 @@ pub struct GroupView {
     /// Whether the hosts' reports show that none of them has a health check.
     #[serde(skip)]
     pub lacks_health_check: bool,
+    /// The standbys that report a stopped vip-manager. Such a host can take the lock, but would not
+    /// add the VIP.
+    #[serde(skip)]
+    pub without_vip_manager: Vec<String>,
     /// Error messages for the data that could not be read.
     pub unseen: Vec<String>,
     /// The report of this host's daemon, if one runs.

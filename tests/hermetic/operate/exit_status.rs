@@ -61,3 +61,29 @@ fn guarded_drain_is_refused_if_the_only_standby_has_vip_manager_stopped() {
         );
     }
 }
+
+#[test]
+fn planned_moves_do_not_silently_choose_a_standby_whose_vip_manager_is_stopped() {
+    let stopped = json!({"state": "at-risk", "code": "no-vip-manager",
+        "what": "vip-manager is stopped", "remedy": "start vip-manager"});
+    // The host and the session of the report, the command, whether the command warns, and whether
+    // it writes to the store.
+    let cases: [(_, _, &[&str], _, _); 7] = [
+        ("web2", "of-web2", &["switchover", "web2"], true, false),
+        ("web2", "of-web2", &["switchover"], true, false),
+        ("web2", "of-web2", &["switchover", "web3"], false, true),
+        ("web2", "ended", &["switchover", "web2"], false, true),
+        ("web1", "of-web1", &["switchover"], false, true),
+        ("web2", "of-web2", &["drain", "web1"], true, true),
+        ("web2", "of-web2", &["drain", "web3"], false, true),
+    ];
+    for (host, session, words, warns, writes) in cases {
+        let report = json!({"session": session, "reasons": [stopped]}).to_string();
+        let content = Content::default().group("vip/a", &["web1", "web2", "web3"]);
+        let consul = Consul::with(content.key(&format!("vip/a/reports/{host}"), &report));
+        let (_, text) = code_and_output(&consul.run(config_dir(["vip/a"]).path(), words));
+        let has_warned = text.contains("vip-manager is stopped on");
+        let outcome = (has_warned, !consul.changes().is_empty());
+        assert_eq!(outcome, (warns, writes), "{words:?}: {text}");
+    }
+}

@@ -42,6 +42,7 @@ fn rebalance_never_moves_vip_to_an_unhealthy_or_lower_priority_host() {
             host("web4", HostRole::Candidate, 6),
             sick,
             host("web6", HostRole::Witness, 9),
+            host("web7", HostRole::Candidate, 9),
         ],
         remarks: Vec::new(),
         faults: Vec::new(),
@@ -51,6 +52,7 @@ fn rebalance_never_moves_vip_to_an_unhealthy_or_lower_priority_host() {
         session: None,
         host_drains: Arc::default(),
         lacks_health_check: false,
+        without_vip_manager: vec!["web7".to_owned()],
     };
     let placed = placement(&view).unwrap();
     assert_eq!(placed.leader, "web1");

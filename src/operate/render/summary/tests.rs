@@ -51,6 +51,7 @@ fn group(number: usize) -> GroupView {
         session: None,
         host_drains: Arc::default(),
         lacks_health_check: false,
+        without_vip_manager: Vec::new(),
     }
 }
 
