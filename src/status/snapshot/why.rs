@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use vip_base::calendar::rfc3339;
-use vip_core::election::health::Health;
 use vip_core::election::status::{LockDelay, NoVotersReason, VoterSupport};
 use vip_core::election::time::Timestamp;
 use vip_store::reason::NotLeadingReason;
@@ -84,7 +83,7 @@ impl Snapshot {
             self.status.voter_support,
             Some(VoterSupport::NoVoters(NoVotersReason::NoHostReplies))
         );
-        states.extend((self.status.health == Health::Drained).then_some(Reported::Drained));
+        states.extend(self.status.drained.then_some(Reported::Drained));
         states.extend(
             reason
                 .filter(|_| self.runs_with_keepalived)

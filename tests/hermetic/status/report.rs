@@ -53,6 +53,22 @@ fn standby_reports_reason_for_not_leading() {
 }
 
 #[test]
+fn drained_host_reports_the_code_drained_until_it_is_resumed() {
+    let mut group = group("key", true);
+    then(&mut group, |status| {
+        status.phase = Phase::Standby;
+        status.health = Health::Bad("drained".into());
+        status.drained = true;
+    });
+    assert_eq!(group.report(NOW).why_codes, ["drained"]);
+    then(&mut group, |status| {
+        status.health = Health::Good;
+        status.drained = false;
+    });
+    assert_eq!(group.report(NOW).why_codes, [""; 0]);
+}
+
+#[test]
 fn report_keeps_only_most_recent_transitions() {
     let mut group = group("key", true);
     for number in 0..100 {
