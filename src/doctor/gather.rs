@@ -9,6 +9,7 @@ pub(super) mod fence;
 pub(super) mod follow;
 pub(super) mod health;
 pub(super) mod host;
+mod locks;
 pub(super) mod open_store;
 pub(super) mod service;
 mod sockets;

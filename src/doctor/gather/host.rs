@@ -2,19 +2,18 @@
 //! no requests, takes no locks and binds no ports.
 
 use std::collections::BTreeSet;
-use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
-use std::{fs, iter};
+use std::{fs, io, iter};
 
-use nix::sys::stat::makedev;
 use nix::time::{ClockId, clock_gettime};
 use nix::unistd::{AccessFlags, Uid, access};
 use vip_base::error_chain::Chain;
 use vip_netlink::{Error, Fence, KernelFeature};
 
+use super::locks::Locks;
 use super::sockets::{self, Socket};
 use crate::config::{Config, Group, KernelLease};
 use crate::doctor::DaemonProcess;
@@ -33,9 +32,9 @@ pub(in crate::doctor) fn gather(config: &Config) -> HostFacts {
     let variable = RuntimeDirectory::variable();
     let directory = RuntimeDirectory::of(variable.as_deref());
     let directories = RuntimeDirectory::all(variable.as_deref());
-    let locked = locked_files();
+    let locks = Locks::read();
     let processes = processes();
-    let daemon = |group| daemon_of(config, group, &directories, &locked, &processes);
+    let daemon = |group| daemon_of(config, group, &directories, &locks, &processes);
     let groups = config.groups.iter();
     let daemons: Vec<_> = groups
         .map(|group| (group.name().to_owned(), daemon(group)))
@@ -97,13 +96,13 @@ fn daemon_of(
     config: &Config,
     group: &Group,
     directories: &[RuntimeDirectory],
-    locked: &io::Result<Vec<(FileId, u32)>>,
+    locks: &io::Result<Locks>,
     processes: &[SeenProcess],
 ) -> DaemonProcess {
-    let locked = locked.as_ref().map_err(ToString::to_string)?;
+    let locks = locks.as_ref().map_err(ToString::to_string)?;
     let mut unseen = None;
     for lock in directories.iter().map(|one| one.lock_file(group.name())) {
-        match holder(&lock, locked) {
+        match locks.holder(&lock) {
             Ok(None) => {}
             Ok(pid) => return Ok(pid),
             Err(error) => unseen = Some(format!("{}: {error}", lock.display())),
@@ -232,52 +231,6 @@ pub(super) fn processes() -> Vec<SeenProcess> {
     entries.flatten().filter_map(process).collect()
 }
 
-/// The device and inode numbers of a file. An inode number alone is not unique across file systems.
-type FileId = (u64, u64);
-
-/// Returns each locked file with the ID of the process that holds the lock, from `/proc/locks` (see
-/// proc(5)).
-///
-/// Testing a lock by acquiring it could make a daemon that starts at the same moment fail.
-fn locked_files() -> io::Result<Vec<(FileId, u32)>> {
-    let table = fs::read_to_string("/proc/locks")?;
-    Ok(table.lines().filter_map(flock).collect())
-}
-
-/// Parses a line such as `1: FLOCK  ADVISORY  WRITE 1234 08:01:5678 0 EOF`.
-fn flock(line: &str) -> Option<(FileId, u32)> {
-    let mut words = line.split_whitespace().skip(1);
-    if words.next() != Some("FLOCK") {
-        return None;
-    }
-    let pid = words.nth(2)?.parse().ok()?;
-    let mut numbers = words.next()?.split(':');
-    let mut next = |radix| u64::from_str_radix(numbers.next()?, radix).ok();
-    Some(((makedev(next(16)?, next(16)?), next(10)?), pid))
-}
-
-fn holder(lock: &Path, locked: &[(FileId, u32)]) -> io::Result<Option<u32>> {
-    let id = |path: &Path| fs::metadata(path).map(|data| (data.dev(), data.ino()));
-    let file = match id(lock) {
-        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
-        file => file?,
-    };
-    // Returns whether a process has the lock file open. This is the fallback for Btrfs, where
-    // `/proc/locks` and stat(2) report different device numbers, so that only the inode can be
-    // compared.
-    let has_open = |pid: u32| {
-        let open = fs::read_dir(format!("/proc/{pid}/fd"))
-            .into_iter()
-            .flatten();
-        open.flatten()
-            .any(|entry| id(&entry.path()).ok() == Some(file))
-    };
-    let holder = locked
-        .iter()
-        .find(|(other, pid)| *other == file || other.1 == file.1 && has_open(*pid));
-    Ok(holder.map(|(_, pid)| *pid))
-}
-
 /// Checks that files can be created in a directory or, if it does not exist, that it can be created
 /// in its parent.
 fn writable(directory: &Path) -> Result<(), String> {
@@ -314,39 +267,6 @@ fn suspended() -> Duration {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn proc_locks_parser_accepts_only_held_flock_entries() {
-        let line = "1: FLOCK  ADVISORY  WRITE 1234 fd:1a:5678 0 EOF";
-        assert_eq!(flock(line), Some(((0xfd1a, 5678), 1234)));
-        assert_eq!(
-            flock("2: POSIX  ADVISORY  WRITE 1234 08:01:5678 0 EOF"),
-            None
-        );
-        assert_eq!(flock("2: -> FLOCK  ADVISORY  WRITE 1 08:01:5 0 EOF"), None);
-        assert_eq!(flock(""), None);
-    }
-
-    #[test]
-    fn inaccessible_lock_file_is_error_rather_than_unlocked() {
-        let directory = tempfile::tempdir().unwrap();
-        let lock = directory.path().join("k.lock");
-        assert!(matches!(holder(&lock, &[]), Ok(None)), "there is none");
-        fs::write(&lock, "").unwrap();
-        holder(&lock.join("below"), &[]).unwrap_err();
-    }
-
-    #[test]
-    fn lock_with_same_inode_on_other_device_is_ignored() {
-        let lock = tempfile::NamedTempFile::new().unwrap();
-        let about = fs::metadata(&lock).unwrap();
-        let [here, elsewhere] = [0, 1].map(|offset| (about.dev() + offset, about.ino()));
-        let of = |locked: &[_]| holder(lock.path(), locked).unwrap();
-        assert_eq!(of(&[(elsewhere, u32::MAX), (here, 7)]), Some(7));
-        assert_eq!(of(&[(elsewhere, u32::MAX)]), None);
-        let opener_pid = std::process::id();
-        assert_eq!(of(&[(elsewhere, opener_pid)]), Some(opener_pid));
-    }
 
     #[test]
     fn command_line_distinguishes_daemon_from_subcommand() {
