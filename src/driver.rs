@@ -507,6 +507,8 @@ impl<S: Store, C: Clock, M: SessionRecorder, O: Peers> Driver<S, C, M, O> {
             let actions = self.machine.step(now, Event::Completed { op, result });
             self.runner.carry_out(&self.machine, actions);
         }
+        // The queue is almost always empty, and its spare capacity would cost 1.5 KiB per group.
+        self.runner.known.shrink_to_fit();
         self.runner.write_record();
         self.listen_for_claims();
         if let Some(probes) = &self.runner.probes {
