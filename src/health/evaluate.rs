@@ -264,7 +264,7 @@ fn bad(what: &str, why: &str) -> Health {
 }
 
 fn with_output(what: String, output: &str) -> Explanation {
-    Explanation::quoting_output(quoting(&what, output), what)
+    Explanation::quoting_local_output(quoting(&what, output), what)
 }
 
 fn quoting(what: &str, why: &str) -> String {

@@ -100,13 +100,14 @@ impl PolledCheck {
         evaluate::sum([by_catalog.unwrap_or_default(), by_agent])
     }
 
-    /// Returns the check's warning text, if it has a warning that does not affect the health.
+    /// Returns the check's warning text for the host's report, if it has a warning that does not
+    /// affect the health.
     pub(super) fn harmless_warning(&self, now: Timestamp) -> Option<String> {
         let warning = self
             .warning
             .as_ref()
             .filter(|warning| !warning.is_failure)?;
-        (self.tracker.verdict(now) == Verdict::Passing).then(|| warning.what.text.clone())
+        (self.tracker.verdict(now) == Verdict::Passing).then(|| warning.what.for_group().to_owned())
     }
 
     fn may_be_blip(&self, now: Timestamp, seen: &Seen, listed: &Listed) -> bool {

@@ -9,7 +9,6 @@ use vip_core::election::call::FailureKind;
 use vip_core::election::health::Health;
 use vip_core::election::lock::{FORCED, LEAVING, LockState, VACANT};
 use vip_core::election::status::{Phase, Status, StepDownReason};
-use vip_store::explanation::Explanation;
 use vip_store::history::{Event, MOVES, Move, PreviousEnd};
 
 use super::Histories;
@@ -198,8 +197,7 @@ fn step_down_event(host: &str, step_down: &StepDownReason, request: Option<u64>)
             // Record a summary rather than `why.text`, which may be a raw Consul error. That
             // happens if Consul refuses a session because of the failing check before this daemon
             // has seen the check fail.
-            let why = Explanation::summary_of(&why.text, &why.causes);
-            format!("{host} was unhealthy: {why}")
+            format!("{host} was unhealthy: {}", why.summary().for_group())
         }
         StepDownReason::Switchover(_) => return Some(Event::Switchover(request)),
         StepDownReason::Preempted(by) => format!("{by} has a higher priority"),
@@ -212,12 +210,39 @@ fn step_down_event(host: &str, step_down: &StepDownReason, request: Option<u64>)
 
 fn failing_check(status: &Status) -> Option<String> {
     if let Health::Bad(why) = &status.health {
-        return Some(why.text.clone());
+        return Some(why.for_group().to_owned());
     }
     let store_problem = status.problem.as_ref()?;
     matches!(
         store_problem.kind,
         FailureKind::CheckCritical | FailureKind::CheckMissing | FailureKind::CheckRemoved
     )
-    .then(|| store_problem.summary().text)
+    .then(|| store_problem.summary().for_group().to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use vip_core::election::cause::Cause;
+    use vip_store::explanation::Explanation;
+
+    use super::*;
+
+    #[test]
+    fn history_quotes_output_of_health_command_but_not_of_consul_check() {
+        let (full, short) = (|| "failed: output".to_owned(), || "failed".to_owned());
+        let refusal = Explanation::from(full()).with(Cause::RefusedCheck {
+            summary: short(),
+            output: "output".to_owned(),
+        });
+        for (why, expected) in [
+            (Explanation::quoting_output(full(), short()), full()),
+            (Explanation::quoting_local_output(full(), short()), short()),
+            (refusal, short()),
+        ] {
+            assert_eq!(
+                step_down_event("a", &StepDownReason::Unhealthy(why), None),
+                Some(Event::Ended(format!("a was unhealthy: {expected}")))
+            );
+        }
+    }
 }

@@ -108,7 +108,7 @@ fn critical(node: &str) -> Option<Check> {
         node: node.to_owned(),
         service: Some("web".to_owned()),
         state: CheckState::Critical,
-        output: "HTTP GET http://127.0.0.1/: 503 Service Unavailable Output: \u{1b}[31mno\n"
+        output: "HTTP GET http://127.0.0.1: 503 Service Unavailable Output: \u{1b}[31mno\n"
             .to_owned(),
         notes: String::new(),
     })

@@ -8,6 +8,7 @@ use tokio::net::unix::pipe::Receiver;
 use tracing::warn;
 use vip_store::explanation::Explanation;
 use vip_store::text::printable;
+use vip_store::urls::cut_urls;
 
 use super::command::{Running, check_exit_status};
 use super::shell;
@@ -53,13 +54,15 @@ impl From<Failed> for Explanation {
     }
 }
 
-/// The output of one run of a command. `show` gets each line.
+/// The output of one run of a command. `show` gets each line, with its URLs cut.
 pub(crate) struct Output<F> {
     pipe: Receiver,
     show: F,
     line: Vec<u8>,
+    /// Whether the current line has exceeded `LONGEST_LINE`.
+    is_truncated: bool,
     /// The last line that was not empty.
-    last: Vec<u8>,
+    last: String,
 }
 
 impl<F: FnMut(&str)> Output<F> {
@@ -68,7 +71,8 @@ impl<F: FnMut(&str)> Output<F> {
             pipe,
             show,
             line: Vec::new(),
-            last: Vec::new(),
+            is_truncated: false,
+            last: String::new(),
         }
     }
 
@@ -108,8 +112,7 @@ impl<F: FnMut(&str)> Output<F> {
                  may die when it prints; redirect that process's output"
             );
         }
-        let last = String::from_utf8_lossy(&self.last);
-        let last_line = printable(last.trim()).chars().take(QUOTED).collect();
+        let last_line = printable(self.last.trim()).chars().take(QUOTED).collect();
         let code = ended.as_ref().ok().and_then(ExitStatus::code);
         let result = ended.and_then(check_exit_status);
         result.map_err(|why| Failed {
@@ -144,15 +147,22 @@ impl<F: FnMut(&str)> Output<F> {
                 self.end_line();
             } else if self.line.len() < LONGEST_LINE {
                 self.line.push(byte);
+            } else {
+                self.is_truncated = true;
             }
         }
     }
 
     fn end_line(&mut self) {
+        // The ellipsis keeps `cut_urls` from taking the start of a password for a host.
+        if std::mem::take(&mut self.is_truncated) {
+            self.line.extend("…".bytes());
+        }
         shell::mask_command(&mut self.line);
-        (self.show)(String::from_utf8_lossy(&self.line).trim_end());
-        if !self.line.trim_ascii().is_empty() {
-            std::mem::swap(&mut self.last, &mut self.line);
+        let line = cut_urls(&String::from_utf8_lossy(&self.line));
+        (self.show)(line.trim_end());
+        if !line.trim_ascii().is_empty() {
+            self.last = line;
         }
         self.line.clear();
     }
@@ -164,4 +174,21 @@ enum Read {
     Some,
     NothingYet,
     End,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn urls_are_cut_in_every_line_even_if_truncated_or_split_between_reads() {
+        let (_sender, pipe) = tokio::net::unix::pipe::pipe().unwrap();
+        let mut lines = Vec::new();
+        let mut output = Output::new(pipe, |line: &str| lines.push(line.trim().to_owned()));
+        let padding = " ".repeat(LONGEST_LINE - "http://u:12".len());
+        output.take(format!("{padding}http://u:1234@web/\nGET http://u:p").as_bytes());
+        output.take(b"w@web/up?t=1 failed\n");
+        assert_eq!(output.last, "GET http://web failed");
+        assert_eq!(lines, ["http://***", "GET http://web failed"]);
+    }
 }

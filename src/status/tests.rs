@@ -209,6 +209,37 @@ fn every_reason_disappears_when_its_cause_is_fixed() {
 }
 
 #[test]
+fn stored_report_omits_output_of_consul_check() {
+    let mut site = Site::new();
+    let reason = vip_store::explanation::Explanation::quoting_local_output(
+        "check 'c' exits with 1: output".to_owned(),
+        "check 'c' exits with 1".to_owned(),
+    );
+    let interval = None;
+    site.a.status.health = Health::Failing { reason, interval };
+    site.codes();
+    let report = &site.keys["reports/a"];
+    assert_eq!(report["failing"], "check 'c' exits with 1");
+    assert!(!report.to_string().contains("output"), "{report}");
+}
+
+#[test]
+fn urls_in_report_of_earlier_release_are_cut() {
+    let text = "check 'c' warns: GET http://u:pw@web/?t=1: 429";
+    let entry = vip_store::entries::Entry {
+        value: json!({ "session": "a", "failing": text, "warning": text })
+            .to_string()
+            .into(),
+        session: None,
+        index: 1,
+    };
+    let (group, _) = vip_store::entries::read("k", 1, [("k/reports/a".to_owned(), entry)]);
+    let report = super::verdict::HostReport::stored(&group, "a").unwrap();
+    let expected = Some("check 'c' warns: GET http://web: 429".to_owned());
+    assert_eq!([&report.failing, &report.warning], [&expected; 2]);
+}
+
+#[test]
 fn hook_failure_stays_in_status_after_the_hooks_command_line_is_edited() {
     let mut site = Site::new();
     hook_has_failed(&mut site.a);

@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 use vip_base::calendar::{self, rfc3339};
 
 use crate::text::{cut, printable};
+use crate::urls::cut_urls;
 
 /// How many changes of leader are kept in a group's history.
 pub const MOVES: usize = 50;
@@ -379,8 +380,9 @@ fn milliseconds(at: &str) -> Option<u64> {
     Some(seconds * 1000 + fraction.parse::<u64>().ok()?)
 }
 
+/// Sanitizes a name or a cause. URLs are cut because versions up to 0.9 stored them whole.
 fn line(text: &str) -> String {
-    cut(&printable(text), MAX_TEXT)
+    cut(&printable(&cut_urls(text)), MAX_TEXT)
 }
 
 #[cfg(test)]

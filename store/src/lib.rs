@@ -38,6 +38,7 @@ pub mod servers;
 pub mod session_name;
 pub mod text;
 pub mod tls;
+pub mod urls;
 pub mod validity;
 mod writer;
 

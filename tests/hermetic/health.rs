@@ -329,6 +329,29 @@ async fn health_is_unknown_until_all_sources_have_reported() {
 }
 
 #[tokio::test]
+async fn consul_check_output_loses_its_url_secrets_and_stays_on_host() {
+    let consul = Server::consul();
+    let mut host = Host::start(None, Some("web-http"), &consul);
+    for (output, shown) in [
+        (
+            "HTTP GET http://u:pw@web:80/up?token=t: 404",
+            "HTTP GET http://web:80: 404",
+        ),
+        (
+            r"Captured 9 of 99 bytes\n...\nw@web/up?token=t failed",
+            "Captured 9 of 99 bytes ... failed",
+        ),
+    ] {
+        let web = check("web-http", "web", "critical", output);
+        consul.show(200, &format!("[{web}]"));
+        let state = "check 'web-http' is critical";
+        host.is_bad(&format!("{state}: {shown}")).await;
+        let health = host.health.borrow().clone();
+        assert!(matches!(health, Health::Bad(why) if why.for_group() == state));
+    }
+}
+
+#[tokio::test]
 async fn health_follows_watched_consul_check_and_maintenance_mode() {
     let consul = Server::consul();
     let web = |status| check("web-http", "web", status, "HTTP 503");

@@ -26,7 +26,7 @@ const A_WHILE: Duration = Duration::from_secs(6);
 pub(crate) fn trials() -> Vec<Trial> {
     let tests: [(&str, Value, Test); 5] = [
         (
-            "history_shows_output_of_critical_check",
+            "history_names_critical_check_without_its_output",
             manual_check(),
             ill_leader,
         ),
@@ -46,7 +46,7 @@ pub(crate) fn trials() -> Vec<Trial> {
             other_warns,
         ),
         (
-            "unhealthy_standby_is_shown_with_check_output",
+            "unhealthy_standby_shows_check_output_only_on_its_host",
             manual_check(),
             ill_standby,
         ),
@@ -142,26 +142,30 @@ fn until_output(
     )?)
 }
 
+/// Like `until_output`, but also asserts that the output of no check is shown.
+fn until_state_only(cluster: &Cluster, host: &str, command: &[&str], words: &[&str]) -> Outcome {
+    let output = until_output(cluster, host, command, words)?;
+    assert!(!output.contains("said-"), "{output}");
+    Ok(())
+}
+
 fn script_warns(cluster: &mut Cluster, leader: &str, standby: &str) -> Outcome {
-    let (since, why) = (
-        Instant::now(),
-        format!("check '{CHECK_ID}' exits with 1: said-1"),
-    );
+    let (since, why) = (Instant::now(), format!("check '{CHECK_ID}' exits with 1"));
     exit_with(cluster, leader, 1)?;
     cluster.wait_for_successor(since, leader, LIMIT)?;
-    until_output(
+    until_state_only(
         cluster,
         standby,
         &["status", "--check"],
         &["AT RISK", &format!("{leader} would take over"), &why],
     )?;
-    until_output(cluster, standby, &["history", "--wide"], &[&why])?;
+    until_state_only(cluster, standby, &["history", "--wide"], &[&why])?;
     let output = until_output(
         cluster,
         leader,
         &["doctor"],
         &[&format!(
-            "{why}; this host can be the leader only while no other host is healthy"
+            "{why}: said-1; this host can be the leader only while no other host is healthy"
         )],
     )?;
     assert!(
@@ -193,15 +197,12 @@ fn script_warns(cluster: &mut Cluster, leader: &str, standby: &str) -> Outcome {
 }
 
 fn other_warns(cluster: &mut Cluster, leader: &str, standby: &str) -> Outcome {
-    let (since, what) = (
-        Instant::now(),
-        format!("check '{CHECK_ID}' warns: said-warn"),
-    );
+    let (since, what) = (Instant::now(), format!("check '{CHECK_ID}' warns"));
     set(cluster, leader, "warn")?;
     for host in [leader, standby] {
-        until_output(cluster, host, &["status"], &[&format!("{leader}: {what}")])?;
+        until_state_only(cluster, host, &["status"], &[&format!("{leader}: {what}")])?;
     }
-    until_output(cluster, leader, &["doctor"], &[&what])?;
+    until_output(cluster, leader, &["doctor"], &[&what, "said-warn"])?;
     sleep(A_WHILE);
     assert_eq!(cluster.removals(since..Instant::now())?, 0);
     set(cluster, leader, "pass")?;
@@ -212,20 +213,16 @@ fn other_warns(cluster: &mut Cluster, leader: &str, standby: &str) -> Outcome {
 }
 
 fn ill_leader(cluster: &mut Cluster, leader: &str, standby: &str) -> Outcome {
-    let (since, why) = (
-        Instant::now(),
-        format!("check '{CHECK_ID}' is critical: said-fail"),
-    );
+    let (since, why) = (Instant::now(), format!("check '{CHECK_ID}' is critical"));
     set(cluster, leader, "fail")?;
     cluster.wait_for_successor(since, leader, LIMIT)?;
-    until_output(cluster, standby, &["history", "--wide"], &[&why])?;
+    until_state_only(cluster, standby, &["history", "--wide"], &[&why])?;
     // The host table has the check's output, so the note does not repeat it.
-    let state = format!("check '{CHECK_ID}' is critical");
     let output = until_output(
         cluster,
         leader,
         &["status", "--verbose"],
-        &["is not the leader", &state, "said-fail"],
+        &["is not the leader", &why, "said-fail"],
     )?;
     assert_eq!(output.matches("said-fail").count(), 1, "{output}");
     // Ignore the list of recent role changes, which quotes old log messages verbatim.
@@ -270,14 +267,19 @@ fn ill_standby(cluster: &mut Cluster, leader: &str, standby: &str) -> Outcome {
     set(cluster, standby, "fail")?;
     until_output(cluster, leader, &["status"], &[&unfit])?;
     sleep(A_WHILE);
-    let row = until_output(cluster, leader, &["status"], &[&unfit, "said-fail"])?;
+    until_output(cluster, standby, &["status"], &["unfit", "said-fail"])?;
+    let row = until_output(cluster, leader, &["status"], &[&unfit, "is critical"])?;
     let verdict = until_output(
         cluster,
         leader,
         &["status", "--check"],
-        &[&format!("{standby} cannot lead"), "said-fail"],
+        &[&format!("{standby} cannot lead"), "is critical"],
     )?;
-    assert!(!(row + &verdict).contains("retire"));
+    let shown = row + &verdict;
+    assert!(
+        !shown.contains("retire") && !shown.contains("said-"),
+        "{shown}"
+    );
 
     // If the unfit host's daemon dies, `status` must show the host as missing.
     cluster.kill_daemon(standby)?;

@@ -20,6 +20,8 @@ pub struct Explanation {
     pub causes: Vec<Cause>,
     /// The text without the output of a health check; `None` if it quotes no output.
     redacted: Option<String>,
+    /// Whether the quoted output must stay on this host.
+    is_output_local: bool,
 }
 
 impl Explanation {
@@ -29,6 +31,7 @@ impl Explanation {
             text,
             causes,
             redacted: None,
+            is_output_local: false,
         }
     }
 
@@ -41,6 +44,15 @@ impl Explanation {
         }
     }
 
+    /// Like [`Self::quoting_output`], for the output of a Consul check, which must stay on this
+    /// host. Consul's ACLs protect that output separately from the keys that we write.
+    pub fn quoting_local_output(text: String, redacted: String) -> Self {
+        Self {
+            is_output_local: redacted != text,
+            ..Self::quoting_output(text, redacted)
+        }
+    }
+
     /// Wraps the error text of a server or library, and records whether it mentions TLS.
     pub fn foreign(text: String) -> Self {
         let mentions_tls = text.contains("certificate") || text.contains("TLS");
@@ -48,19 +60,21 @@ impl Explanation {
         Self::new(text, causes)
     }
 
-    /// Builds an explanation from a failure's message. If Consul refused to create a session
-    /// because of a health check, the message is replaced by a short one that names only that check
-    /// and its output.
-    pub fn summary_of(message: &str, causes: &[Cause]) -> Self {
-        for cause in causes {
+    /// Returns a copy. If Consul refused to create a session because of a health check, the text is
+    /// replaced by a short one that names only that check and its output.
+    #[must_use]
+    pub fn summary(&self) -> Self {
+        for cause in &self.causes {
             if let Cause::RefusedCheck { summary, output } = cause {
                 return match output.is_empty() {
                     true => summary.into(),
-                    false => Self::quoting_output(format!("{summary}: {output}"), summary.clone()),
+                    false => {
+                        Self::quoting_local_output(format!("{summary}: {output}"), summary.clone())
+                    }
                 };
             }
         }
-        message.into()
+        self.clone()
     }
 
     /// Adds a cause.
@@ -77,12 +91,22 @@ impl Explanation {
             text: rewrite(&self.text),
             causes: self.causes.clone(),
             redacted: self.redacted.as_deref().map(rewrite),
+            is_output_local: self.is_output_local,
         }
     }
 
     /// Returns the text for readers who must not see the output of a health check.
     pub fn without_output(&self) -> &str {
         self.redacted.as_ref().unwrap_or(&self.text)
+    }
+
+    /// Returns the text for the keys below the trigger key, such as the history. It may quote the
+    /// output of `health-command`, but never that of a Consul check.
+    pub fn for_group(&self) -> &str {
+        match self.is_output_local {
+            true => self.without_output(),
+            false => &self.text,
+        }
     }
 }
 
@@ -126,10 +150,12 @@ mod tests {
             summary: "check 'db' is critical".into(),
             output: "secret".into(),
         };
-        let why = Explanation::summary_of("cannot create session", &[refused]);
+        let why = Explanation::from("cannot create session").with(refused);
+        let why = why.summary();
+        assert_eq!(why.for_group(), "check 'db' is critical");
         assert_eq!(why.text, "check 'db' is critical: secret");
         assert_eq!(why.without_output(), "check 'db' is critical");
-        assert_eq!(Explanation::summary_of("denied", &[]).text, "denied");
+        assert_eq!(Explanation::from("denied").summary().text, "denied");
     }
 
     #[test]

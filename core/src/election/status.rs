@@ -398,7 +398,7 @@ impl StoreProblem {
     /// Returns the message for the operator. If Consul refused to create a session because of a
     /// health check, returns a short message that names only that check and its output.
     pub fn summary(&self) -> Explanation {
-        Explanation::summary_of(&self.message, &self.causes)
+        Explanation::new(self.message.clone(), self.causes.clone()).summary()
     }
 
     /// Returns the severity of this problem. If there are several problems, the status shows the

@@ -315,7 +315,7 @@ fn view(
     } else {
         HostRole::Standby
     };
-    let (fit, health) = health(value, part, role, check_id, data, daemon);
+    let (fit, health) = health(value, part, role, check_id, data, here);
     let own_report = daemon.filter(|daemon| (daemon.role == Own::Leader) == leads);
     let since = match own_report {
         Some(daemon) => Some(daemon.since.clone()),
@@ -363,8 +363,9 @@ fn health(
     role: HostRole,
     check_id: Option<&str>,
     data: &GroupData,
-    daemon: Option<&GroupReport>,
+    here: bool,
 ) -> (bool, Statement) {
+    let daemon = data.daemon.as_ref().filter(|_| here);
     let plain = |fit, text: &str| (fit, text.to_owned().into());
     if part.drained {
         let attribution = data.attributions.get(value);
@@ -387,7 +388,9 @@ fn health(
                 .filter(|_| part.sessions.is_empty());
             let since = word.map(|word| Since::State.time("", &timestamp(&word.since)));
             let state = format!("check {id} is critical{}", since.unwrap_or_default());
-            return (false, with(&state, &check.output).into());
+            // The output of a Consul check stays on its host.
+            let output = if here { &check.output } else { "" };
+            return (false, with(&state, output).into());
         }
         // Consul did not return the health check for this host's node. The check is either missing,
         // or hidden from our ACL token. A leader or candidate could not have its role without the

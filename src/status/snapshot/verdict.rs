@@ -311,7 +311,12 @@ impl Snapshot {
                 .cloned()
                 .unwrap_or_else(NetworkReport::pending)
         });
-        let is_failing = matches!(self.status.health, Health::Failing { .. });
+        let failing = match &self.status.health {
+            Health::Failing { reason, .. } => Some(verdict::line(reason.for_group())),
+            Health::Unknown | Health::Good | Health::Bad(_) | Health::Stale | Health::Drained => {
+                None
+            }
+        };
         report.host_report = Some(HostReport {
             session: report.session.clone().unwrap_or_default(),
             at: None,
@@ -328,7 +333,7 @@ impl Snapshot {
             beside_raft_leader: report.beside_raft_leader,
             reasons,
             unchecked,
-            failing: is_failing.then(|| verdict::line(&report.health)),
+            failing,
             notes: checks.unread_files.clone(),
             warning: checks.warnings.get(&report.group).cloned(),
             address_answers: self.status.address_answers == Some(true)

@@ -10,6 +10,7 @@ use vip_core::election::lock::LockState;
 use vip_core::election::voters::Voters;
 use vip_core::follow::Seen;
 use vip_store::servers::{Server, Servers, StoreHealth};
+use vip_store::urls::cut_urls;
 
 use super::drift::Settings;
 use super::links::Links;
@@ -343,7 +344,12 @@ impl HostReport {
 
     pub(crate) fn stored(entries: &GroupRead, host: &str) -> Option<Self> {
         let (_, content) = entries.reports.iter().find(|(name, _)| name == host)?;
-        serde_json::from_slice(content).ok()
+        let mut report: Self = serde_json::from_slice(content).ok()?;
+        // Versions up to 0.9 quote a check's output with whole URLs.
+        for text in report.failing.iter_mut().chain(&mut report.warning) {
+            *text = cut_urls(text);
+        }
+        Some(report)
     }
 }
 

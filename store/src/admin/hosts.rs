@@ -64,7 +64,8 @@ pub struct Check {
     pub service: Option<String>,
     /// The state of the check.
     pub state: CheckState,
-    /// The output of the check's last run.
+    /// The output of the check's last run, with its URLs [cut](crate::urls::cut_urls). It must not
+    /// be published, or shown on another host.
     pub output: String,
     /// The check's `Notes` field. For a maintenance check, it contains the reason.
     pub notes: String,

@@ -11,6 +11,7 @@ use crate::consul::client::Client;
 use crate::consul::request::{Operation, Request};
 use crate::deadline::Deadline;
 use crate::text as name;
+use crate::urls::cut_urls;
 
 /// The extra response size allowed for an agent's list of checks, in bytes. Each check has up to 4
 /// KiB of output.
@@ -205,8 +206,21 @@ impl From<WireCheck> for Check {
             node: wire.node,
             service: Some(wire.service_id).filter(|id| !id.is_empty()),
             state: wire.status,
-            output: wire.output,
+            output: without_secrets(&wire.output),
             notes: wire.notes,
         }
+    }
+}
+
+/// Cuts the URLs in a check's output. Consul begins the output of an HTTP check with the check's
+/// URL, including its password and query.
+fn without_secrets(output: &str) -> String {
+    // Of a script's long output, Consul keeps only the end, which may start in the middle of a URL.
+    match output.split_once(" bytes\n...\n") {
+        Some((count, end)) if count.starts_with("Captured ") => {
+            let end = end.trim_start_matches(|c: char| !c.is_whitespace());
+            cut_urls(&format!("{count} bytes\n...{end}"))
+        }
+        Some(_) | None => cut_urls(output),
     }
 }

@@ -182,6 +182,20 @@ fn parse_rejects_malformed_history_and_sanitizes_names() {
 }
 
 #[test]
+fn urls_stored_by_earlier_release_are_neither_shown_nor_written_back() {
+    let stored = br#"{"texts":["a","b","check 'c' is critical: GET http://u:pw@web/?t=1: 404"],
+        "moves":[[1,0,1,2]],"ended":["b","GET http://u:pw@web/?t=1"]}"#;
+    let history = History::parse(stored).unwrap();
+    assert_eq!(
+        history.moves[0].why(),
+        "check 'c' is critical: GET http://web: 404"
+    );
+    let written = String::from_utf8(history.to_bytes(1)).unwrap();
+    assert_eq!(written.matches("http://web").count(), 2, "{written}");
+    assert!(!written.contains("t=1"), "{written}");
+}
+
+#[test]
 fn history_from_released_versions_round_trips() {
     let consul = include_str!("../../../tests/released/597231f5/consul.json");
     let etcd = include_str!("../../../tests/released/597231f5/etcd.json");

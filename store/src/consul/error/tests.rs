@@ -349,9 +349,6 @@ fn session_creation_error_names_the_failing_health_check() {
         );
         let status = StatusCode::INTERNAL_SERVER_ERROR;
         let failure = classify(&request, status, body.as_bytes(), &"http://h").unwrap_err();
-        assert_eq!(
-            Explanation::summary_of(&failure.message, &failure.causes).text,
-            expected
-        );
+        assert_eq!(Explanation::from(&failure).summary().text, expected);
     }
 }
