@@ -486,6 +486,7 @@ impl<S: Store, C: Clock, M: SessionRecorder, O: Peers> Driver<S, C, M, O> {
             found,
             is_isolated: self.runner.peers.is_isolated(),
             is_missed: self.runner.peers.misses_address(),
+            is_lost: self.runner.peers.has_lost_address(),
         }
     }
 

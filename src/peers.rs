@@ -113,6 +113,10 @@ pub trait Peers: Send {
     /// Changes are signalled by `PeerUpdate::Reachability`.
     fn misses_address(&self) -> bool;
 
+    /// Returns whether the leader's VIP is [lost](vip_core::vip::leader_watch::LeaderWatch::is_lost).
+    /// Changes are signalled by `PeerUpdate::Reachability`.
+    fn has_lost_address(&self) -> bool;
+
     /// Sets this host's position (`rank`) among the `standbys` that take turns to probe the
     /// leader's VIP.
     fn set_rank(&mut self, rank: u32, standbys: u32);
@@ -187,6 +191,10 @@ impl<P: Peers> Peers for Option<P> {
 
     fn misses_address(&self) -> bool {
         self.as_ref().is_some_and(Peers::misses_address)
+    }
+
+    fn has_lost_address(&self) -> bool {
+        self.as_ref().is_some_and(Peers::has_lost_address)
     }
 
     fn set_rank(&mut self, rank: u32, standbys: u32) {

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use vip_core::election::machine::GiveUp;
+
 use super::layers::Reader;
 use super::options::{
     CARRIER_DELAY, GIVE_UP_WHEN_UNREACHABLE, IPV6_DAD, MANAGE_VIP, PROBE_BEFORE_TAKEOVER,
@@ -33,8 +35,8 @@ pub struct AddressOptions {
     /// Whether this host is a witness, which helps the leader keep the VIP during a store outage
     /// but never becomes leader itself.
     pub is_witness: bool,
-    /// Whether the leader hands over when no standby can reach the VIP.
-    pub steps_down_if_unreachable: bool,
+    /// When the leader hands over because no standby can reach the VIP.
+    pub gives_up: GiveUp,
 }
 
 /// Reads the VIP options, and warns about any that are set although `manage-vip` is off.
@@ -53,6 +55,6 @@ pub(super) fn resolve(reader: &mut Reader<'_>) -> AddressOptions {
         resets_clients: reader.get_unless(unmet, &RESET_CLIENTS),
         vouches: reader.get_unless(unmet, &VOUCH),
         is_witness: reader.get_unless(unmet, &WITNESS),
-        steps_down_if_unreachable: reader.get_unless(unmet, &GIVE_UP_WHEN_UNREACHABLE),
+        gives_up: reader.get_unless(unmet, &GIVE_UP_WHEN_UNREACHABLE),
     }
 }

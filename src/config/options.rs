@@ -21,6 +21,7 @@ use std::time::Duration;
 
 use tracing::Level;
 use vip_core::election::lease::MAX_KERNEL_LIFETIME;
+use vip_core::election::machine::GiveUp;
 
 pub use self::row::Flag;
 use self::row::Reload::{Applies, NeedsRestart, RestartsGroup};
@@ -29,7 +30,9 @@ pub(super) use self::row::{OwnOption, Reload};
 use self::row::{flag_table, option_table};
 use self::scope::{BOTH, ELECTOR, FOLLOWER};
 pub(super) use self::scope::{GroupValue, Role};
-use self::syntax::{OPTIONAL_SWITCH, Syntax, TEXT, choice, custom, duration, number, switch};
+use self::syntax::{
+    GIVE_UP, OPTIONAL_SWITCH, Syntax, TEXT, choice, custom, duration, number, switch,
+};
 use super::duration::Go;
 use super::report::Fault;
 use super::text::keyword;
@@ -106,9 +109,10 @@ option_table! {
     ETCD_PASSWORD_FILE = "etcd-password-file" in Etcd("FILE"), Applies, BOTH.on_etcd(TOKEN_FILE.flag);
     /// etcd user name, or user:password
     ETCD_USER = "etcd-user" in Etcd("NAME"), Applies, BOTH.on_etcd(TOKEN_FILE.flag);
-    /// Hand the VIP over (once only) if no other host can reach it
-    GIVE_UP_WHEN_UNREACHABLE: bool = "give-up-when-unreachable" in Vip("BOOL"), NeedsRestart(ELECTION), ELECTOR,
-        switch(false);
+    /// Hand the VIP over, once per outage, if no standby can reach it. auto: if it has stopped
+    /// answering ARP or NDP; true: also if it never answered, or --service-port does not respond
+    GIVE_UP_WHEN_UNREACHABLE: GiveUp = "give-up-when-unreachable" in Vip("BOOL"), NeedsRestart(ELECTION), ELECTOR,
+        GIVE_UP;
     /// CA that issued the certificate of --health-url, PEM [default: the system's CAs]
     HEALTH_CA_FILE = "health-ca-file" in Health("FILE"), Applies, BOTH;
     /// Health check: this shell command must exit with 0

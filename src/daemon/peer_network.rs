@@ -456,6 +456,10 @@ impl Peers for GroupPeers {
         self.answers.as_ref().is_some_and(WatchedGroup::is_missed)
     }
 
+    fn has_lost_address(&self) -> bool {
+        self.answers.as_ref().is_some_and(WatchedGroup::is_lost)
+    }
+
     fn set_rank(&mut self, rank: u32, standbys: u32) {
         if let Some(answers) = &self.answers {
             answers.set_rank(rank, standbys);

@@ -184,7 +184,7 @@ fn options(config: &Config, group: &Group, machine: Option<MachineId>) -> Option
         peer_interval: config.peers.map(|peers| peers.interval),
         machine,
         witness: config.address_options.is_witness,
-        hands_over_if_unreachable: config.address_options.steps_down_if_unreachable,
+        gives_up: config.address_options.gives_up,
         addresses: addresses_id(group),
         vips: group.vips.iter().map(|vip| vip.address).collect(),
         probes: true,

@@ -42,6 +42,8 @@ const HANDED_OVER: u8 = 4;
 // Kinds 5 and 6 are defined in `list.rs` and `vouch.rs`.
 const PROBE_REPORT: u8 = 7;
 const STEPPING_DOWN: u8 = 8;
+// Kinds 9 and 10 are defined in `inquiry.rs`.
+const VIP_LOST: u8 = 11;
 
 const ID: usize = 16;
 const SIGNED: usize = MAGIC.len() + 2 + ID + 2 * uuid::LENGTH + 8 + 8 + 4;
@@ -106,6 +108,7 @@ impl Key {
             Message::HandedOver { group } => (HANDED_OVER, group.0, Duration::ZERO),
             Message::SteppingDown { group } => (STEPPING_DOWN, group.0, Duration::ZERO),
             Message::ProbeReport { group, silence } => (PROBE_REPORT, group.0, silence),
+            Message::VipLost { group } => (VIP_LOST, group.0, Duration::ZERO),
         };
         let mut bytes = [0; LENGTH];
         let mut rest = &mut bytes[..];
@@ -141,7 +144,7 @@ impl<'a> Unverified<'a> {
         let signed = Signed::parse(bytes).filter(|_| bytes.len() == LENGTH)?;
         matches!(
             signed.kind,
-            HEARTBEAT..=HANDED_OVER | PROBE_REPORT | STEPPING_DOWN
+            HEARTBEAT..=HANDED_OVER | PROBE_REPORT | STEPPING_DOWN | VIP_LOST
         )
         .then_some(Self(signed))
     }
@@ -180,6 +183,9 @@ impl<'a> Unverified<'a> {
             PROBE_REPORT => Message::ProbeReport {
                 group: GroupId(number),
                 silence: time,
+            },
+            VIP_LOST => Message::VipLost {
+                group: GroupId(number),
             },
             _ => return None,
         };

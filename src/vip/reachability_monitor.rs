@@ -205,6 +205,10 @@ impl WatchedGroup {
         lock(&self.state.watch).is_missed()
     }
 
+    pub(crate) fn is_lost(&self) -> bool {
+        lock(&self.state.watch).is_lost()
+    }
+
     /// Returns the latest probe result, if it concerns this leader.
     pub(crate) fn found_for(&self, leader: &SessionId) -> Option<Reachability> {
         let last = self.findings.borrow();
@@ -356,13 +360,14 @@ impl Shared {
                 }
                 None => None,
             };
-            let probed = ProbeRecord {
+            let mut probed = ProbeRecord {
                 leader,
                 number,
                 at,
                 recent_until: at + round + REPLY_GRACE,
                 machines: found.map(|(_, machines)| machines),
                 service,
+                reaches_neighbour: false,
             };
             if service == Some(Outcome::Missed)
                 || probed.machines.as_ref().is_some_and(Vec::is_empty)
@@ -370,10 +375,16 @@ impl Shared {
                 debug!(address = %vip.address, port, "the VIP on the leader does not respond");
             }
             let needs_neighbours = lock(&group.watch).needs_neighbours(&probed);
-            let neighbours = match needs_neighbours {
-                true => self.neighbours(&group).await,
-                false => None,
-            };
+            let first = lock(&group.watch).served().next();
+            let mut neighbours = None;
+            if let Some(first) = first.filter(|_| needs_neighbours) {
+                neighbours = self.neighbours(&group.vips[first]).await;
+                let on_own_network = match group.vips[first].interface == vip.interface {
+                    true => neighbours,
+                    false => self.neighbours(vip).await,
+                };
+                probed.reaches_neighbour = matches!(on_own_network, Some(Neighbours::Others(_)));
+            }
             let is_answered = || lock(&group.watch).answerer(at) != Answerer::NoMachine;
             let (was_answered, should_reprobe) = (is_answered(), group.record(&probed, neighbours));
             if !was_answered && is_answered() {
@@ -413,10 +424,9 @@ impl Shared {
         ))
     }
 
-    /// Checks whether any other machine responds on the network of the group's first active VIP. If
-    /// none does, this host may be the one that is cut off.
-    async fn neighbours(&self, group: &GroupState) -> Option<Neighbours> {
-        let vip = &group.vips[lock(&group.watch).served().next()?];
+    /// Checks whether any other machine responds on the network of `vip`. If none does, this host
+    /// may be the one that is cut off.
+    async fn neighbours(&self, vip: &Vip) -> Option<Neighbours> {
         let mut connected = self.connected.lock().await;
         if let Some((_, found)) = connected
             .get(&vip.interface)

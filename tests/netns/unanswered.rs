@@ -33,7 +33,18 @@ pub(crate) fn trials() -> Vec<Trial> {
         let setup = Setup::new().daemon(program);
         setup.run(moves_once).map_err(Failed::from)
     };
-    vec![Trial::test(name, test)]
+    let by_default = || {
+        let program = site_daemon().args(&ARGUMENTS[1..]);
+        let setup = Setup::new().daemon(program);
+        setup.run(moves_if_lost).map_err(Failed::from)
+    };
+    vec![
+        Trial::test(name, test),
+        Trial::test(
+            "unreachable_vip_moves_by_default_only_if_it_stops_answering_arp",
+            by_default,
+        ),
+    ]
 }
 
 /// Adds or deletes (as `verb` says) a routing rule that drops the service's replies to other hosts.
@@ -101,4 +112,26 @@ fn moves_once(cluster: &mut Cluster, leader: &str) -> TestResult<()> {
     until_standbys_report(cluster, &next, false)?;
     assert_eq!(cluster.breach(since..Instant::now())?, Duration::ZERO);
     Ok(())
+}
+
+fn moves_if_lost(cluster: &mut Cluster, leader: &str) -> TestResult<()> {
+    until_all_stand(cluster, leader)?;
+    until_standbys_report(cluster, leader, true)?;
+    let host = cluster.host(leader)?;
+    silence_service(host, "add")?;
+    until_standbys_report(cluster, leader, false)?;
+    std::thread::sleep(WHILE);
+    let holder = host.agent().key(cluster.key())?;
+    assert_eq!(holder.and_then(|key| key.value).as_deref(), Some(leader));
+
+    // The leader's own address must keep working, so ignore only the requests for the VIP.
+    let (since, vip) = (Instant::now(), cluster.vip().to_string());
+    let rule = ["rule", "add", "priority", "0", "to", &vip, "iif", "eth0", "blackhole"];
+    let namespace = host.namespace();
+    namespace.ip(&["rule", "add", "priority", "1", "table", "local"])?;
+    namespace.ip(&["rule", "delete", "priority", "0"])?;
+    namespace.ip(&rule)?;
+    host.log().wait_for("no standby could reach the VIP", 0, LIMIT)?;
+    let next = cluster.wait_for_successor(since, leader, LIMIT)?.by;
+    until_standbys_report(cluster, &next, true)
 }

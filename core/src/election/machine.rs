@@ -50,6 +50,7 @@ pub use self::heartbeats::sender::LONGEST_SPARSE_BEAT;
 pub use self::params::{Options, Params};
 pub use self::probes::new_addresses;
 pub use self::probes::old_holder::HOLDER_ANSWER_TIME;
+pub use self::probes::reachability::GiveUp;
 use self::roles::adopting::Adopting;
 use self::roles::joining::Joining;
 use self::roles::member::{Member, Position};
@@ -209,12 +210,13 @@ impl Machine {
                 found,
                 is_isolated,
                 is_missed,
+                is_lost,
             } => {
                 let core = &mut self.core;
                 let is_leader_heard = core.listener.receives_heartbeats();
                 core.connectivity.set_isolated(is_isolated, is_leader_heard);
                 core.reachability
-                    .record_finding(now, leader, found, is_missed);
+                    .record_finding(now, leader, found, is_missed, is_lost);
             }
             Event::Moved(contact) => {
                 self.core.moved(now, contact);

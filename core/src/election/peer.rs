@@ -11,6 +11,9 @@ use crate::election::session::SessionId;
 use crate::election::time::Timestamp;
 use crate::election::voters::VoterKind;
 
+/// For how long the VIP must have been unreachable for all standbys before the leader hands over.
+pub(crate) const HAND_OVER_AFTER: Duration = Duration::from_secs(8);
+
 /// Identifies a group in datagrams. All hosts of a group compute the same id, and different groups
 /// are very unlikely to collide.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -117,6 +120,12 @@ pub enum Message {
         group: GroupId,
         /// For how long the VIP has answered no probe. Zero if the VIP answers.
         silence: Duration,
+    },
+    /// Accompanies a standby's `ProbeReport`, with the same sequence number, while the standby
+    /// finds the VIP [lost](crate::vip::leader_watch::LeaderWatch::is_lost).
+    VipLost {
+        /// The group whose VIP is lost.
+        group: GroupId,
     },
 }
 

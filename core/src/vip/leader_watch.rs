@@ -3,8 +3,8 @@
 //! apart.
 //!
 //! Nothing here extends a lease or shortens a wait. The results can only make this host stop
-//! competing for the lock, make the leader check its own port, or make this host stop extending the
-//! leader's lease.
+//! competing for the lock, make the leader check its own port or hand over, or make this host stop
+//! extending the leader's lease.
 
 use alloc::vec;
 use alloc::vec::Vec;
@@ -12,7 +12,7 @@ use core::net::IpAddr;
 
 use super::holder_probe::MAX_ADDRESSES;
 use super::reachability::{AnswerCount, Outcome};
-use crate::election::peer::{Neighbours, Reachability};
+use crate::election::peer::{HAND_OVER_AFTER, Neighbours, Reachability};
 use crate::election::session::SessionId;
 use crate::election::time::Timestamp;
 
@@ -57,6 +57,9 @@ pub struct ProbeRecord {
     pub machines: Option<Vec<[u8; 6]>>,
     /// Whether the service on the VIP responded, or `None` if the service was not probed.
     pub service: Option<Outcome>,
+    /// Whether another machine on this VIP's own network replied. The caller checks that only if
+    /// [`LeaderWatch::needs_neighbours`] asks for it.
+    pub reaches_neighbour: bool,
 }
 
 /// A standby's record of whether the current leader's VIPs answer its probes.
@@ -93,6 +96,45 @@ struct Record {
     /// Whether the last reply for this VIP came from a host of the group or from an unknown
     /// machine, and when that information expires.
     last: Option<(Answerer, Timestamp)>,
+    loss: Loss,
+}
+
+/// The evidence that a VIP has stopped answering ARP or NDP. Probes of the service play no part.
+#[derive(Clone, Copy, Debug, Default)]
+struct Loss {
+    /// Whether the leader itself has replied for the VIP. A proxy's reply is not enough, because
+    /// proxies often reply too late for a probe.
+    has_leader_replied: bool,
+    /// When the first probe of the current series without a reply from the leader was sent.
+    missed_since: Option<Timestamp>,
+    /// Whether that series has lasted for `HAND_OVER_AFTER`, and another machine replied at its
+    /// last probe.
+    is_confirmed: bool,
+}
+
+impl Loss {
+    /// Records who replied to `probed`. `is_in_doubt` says whether the caller has had to check this
+    /// host's own connection after a probe without any reply.
+    fn record(
+        &mut self,
+        probed: &ProbeRecord,
+        found: Result<Answerer, Outcome>,
+        is_in_doubt: bool,
+    ) {
+        self.has_leader_replied |= found == Ok(Answerer::Host);
+        let is_missed = match found {
+            Ok(by) => by != Answerer::Host,
+            // The time in which this host may itself have been cut off does not count.
+            Err(outcome) => {
+                outcome == Outcome::Missed && (probed.reaches_neighbour || !is_in_doubt)
+            }
+        };
+        self.missed_since =
+            (is_missed && self.has_leader_replied).then(|| self.missed_since.unwrap_or(probed.at));
+        let is_long = |since| probed.at >= since + HAND_OVER_AFTER;
+        self.is_confirmed =
+            self.missed_since.is_some_and(is_long) && (found.is_ok() || probed.reaches_neighbour);
+    }
 }
 
 impl LeaderWatch {
@@ -134,9 +176,9 @@ impl LeaderWatch {
         // person, so that a reply from any MAC address counts again. The leader may now use one
         // that it does not report, for example after a downgrade.
         if report.macs != self.reported.macs {
-            self.records
-                .iter_mut()
-                .for_each(|probe| probe.best = Answerer::NoMachine);
+            for record in &mut self.records {
+                (record.best, record.loss) = (Answerer::NoMachine, Loss::default());
+            }
         }
         self.reported = report;
     }
@@ -190,7 +232,9 @@ impl LeaderWatch {
         } else {
             self.answer(probed)
         };
+        let was_lost = self.is_lost();
         let record = &mut self.records[probed.number];
+        record.loss.record(probed, found, may_be_cut_off);
         // Blame the leader's network connection only if the VIP was already considered unreachable
         // before this probe, and has missed this one too. The earlier probes alone prove nothing:
         // this host's own connection may have been down, and may only just have come back.
@@ -235,7 +279,9 @@ impl LeaderWatch {
         // Notify the election of a change, and repeat the notification every round while a problem
         // lasts. The election may have ignored an earlier one: while it gets no heartbeats from the
         // leader, it discards reports that this host is cut off.
-        before != self.finding || is_first && (had_problem || self.is_isolated || self.is_missed)
+        before != self.finding
+            || was_lost != self.is_lost()
+            || is_first && (had_problem || self.is_isolated || self.is_missed)
     }
 
     /// Returns whether to probe the VIP again soon, because the last probe contradicts what was
@@ -260,6 +306,17 @@ impl LeaderWatch {
     /// missed the last probe, while another machine on the network does answer.
     pub const fn is_missed(&self) -> bool {
         self.is_missed
+    }
+
+    /// Returns whether one of the leader's VIPs is *lost*: the leader has answered ARP or NDP for
+    /// it, but has not done so for `HAND_OVER_AFTER`, while another machine on that VIP's network
+    /// still answers.
+    pub fn is_lost(&self) -> bool {
+        let mut records = self.served().filter_map(|number| self.records.get(number));
+        records.any(|record| {
+            let is_silent = matches!(record.count.verdict(), Some(Reachability::SilentSince(_)));
+            is_silent && record.loss.is_confirmed
+        })
     }
 
     /// Returns who has recently answered for the leader's VIPs: a host of the group, an unknown
@@ -374,6 +431,7 @@ mod tests {
                         .collect(),
                 ),
                 service: None,
+                reaches_neighbour: matches!(neighbours, Neighbours::Others(_)),
             };
             let neighbours = watch.needs_neighbours(&probed).then_some(neighbours);
             watch.record(&probed, neighbours);
@@ -416,6 +474,64 @@ mod tests {
         let others = Neighbours::Others(at(0));
         assert_eq!(play(&mut watch(None), "-------", others), "????sss");
         assert_eq!(play(&mut watch(None), "lpppppp", others), "ammmmsd");
+    }
+
+    #[test]
+    fn vip_is_lost_only_if_leader_has_answered_and_another_machine_still_does() {
+        let others = Neighbours::Others(at(0));
+        for (answers, neighbours, is_lost) in [
+            ("l--------", others, false),
+            ("l---------", others, true),
+            ("lppppppppp", others, true),
+            ("l---------l", others, false),
+            ("------------", others, false),
+            ("p-----------", others, false),
+            ("l-----------", Neighbours::NoReplies, false),
+            ("l-----------", Neighbours::Alone, false),
+        ] {
+            let watch = &mut watch(None);
+            play(watch, answers, neighbours);
+            assert_eq!(watch.is_lost(), is_lost, "{answers}, {neighbours:?}");
+        }
+    }
+
+    /// Records a probe that the leader answers by ARP or not at all, while a machine on the first
+    /// VIP's network replies. Returns whether the VIP is then lost.
+    fn is_lost_after(
+        watch: &mut LeaderWatch,
+        second: u64,
+        service: Option<Outcome>,
+        reaches_neighbour: bool,
+    ) -> bool {
+        let probed = ProbeRecord {
+            leader: SessionId::new("leader"),
+            number: 0,
+            at: at(second),
+            recent_until: at(second + 6),
+            machines: Some(Vec::from_iter(service.map(|_| LEADER))),
+            service,
+            reaches_neighbour,
+        };
+        watch.record(&probed, Some(Neighbours::Others(at(second))));
+        watch.is_lost()
+    }
+
+    #[test]
+    fn silent_service_does_not_count_towards_loss_of_vip() {
+        let watch = &mut watch(None);
+        assert!(!(0..30).any(|second| is_lost_after(watch, second, Some(Outcome::Missed), true)));
+        let lost_at = (30..60).find(|second| is_lost_after(watch, *second, None, true));
+        assert_eq!(lost_at, Some(38));
+    }
+
+    #[test]
+    fn time_without_reply_from_vips_own_network_does_not_count_towards_loss_of_vip() {
+        let watch = &mut watch(None);
+        is_lost_after(watch, 0, Some(Outcome::Answered), false);
+        assert!(!(1..30).any(|second| is_lost_after(watch, second, None, false)));
+        let lost_at = (30..60).find(|second| is_lost_after(watch, *second, None, true));
+        assert_eq!(lost_at, Some(38));
+        assert!(!is_lost_after(watch, 39, None, false));
     }
 
     #[test]

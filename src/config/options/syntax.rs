@@ -1,8 +1,11 @@
 //! Pure: defines how the values of configuration options are parsed and printed, for types such as
 //! booleans, durations, numbers and keywords.
 
+use vip_core::election::machine::GiveUp;
+
 use crate::config::parse::boolean;
 use crate::config::report::Fault;
+use crate::config::text::{keyword, parse_bool};
 
 /// An option's default, and how its value is parsed and printed.
 pub(in crate::config) struct Syntax<T> {
@@ -28,6 +31,28 @@ pub(super) const OPTIONAL_SWITCH: Syntax<Option<bool>> = custom(
     |text| boolean(text).map(Some),
     |value| value.map(|value| value.to_string()),
 );
+
+/// `auto`, or any spelling of `true` or `false`.
+pub(super) const GIVE_UP: Syntax<GiveUp> = Syntax {
+    default: GiveUp::IfLost,
+    parse: |text| match parse_bool(text) {
+        Some(true) => Ok(GiveUp::IfSilent),
+        Some(false) => Ok(GiveUp::Never),
+        None if keyword(text) == "auto" => Ok(GiveUp::IfLost),
+        None => Err(Fault::NotOneOf {
+            known: "auto, true or false",
+        }),
+    },
+    show: |value| {
+        let word = match value {
+            GiveUp::IfLost => "auto",
+            GiveUp::IfSilent => "true",
+            GiveUp::Never => "false",
+        };
+        Some(word.to_owned())
+    },
+    words: &["auto", "true", "false"],
+};
 
 /// Defines an option's value type by its default and by the functions that parse and print it.
 pub(super) const fn custom<T>(

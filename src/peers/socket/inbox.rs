@@ -197,7 +197,8 @@ impl Inbox {
             }
             Message::HandedOver { .. }
             | Message::SteppingDown { .. }
-            | Message::ProbeReport { .. } => {
+            | Message::ProbeReport { .. }
+            | Message::VipLost { .. } => {
                 return self.socket.send_datagram(contact, datagram);
             }
         }

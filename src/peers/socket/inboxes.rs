@@ -162,9 +162,8 @@ impl SharedInboxes {
             }
             Message::HandedOver { group }
             | Message::SteppingDown { group }
-            | Message::ProbeReport { group, .. } => {
-                self.of(group).map(put).next().unwrap_or_default()
-            }
+            | Message::ProbeReport { group, .. }
+            | Message::VipLost { group } => self.of(group).map(put).next().unwrap_or_default(),
             Message::LeaderHeard { ago, .. } => {
                 self.open().map(|inside| inside.answer(received, ago)).sum()
             }

@@ -214,6 +214,9 @@ fn any_message() -> impl Strategy<Value = Message> {
         any::<u64>().prop_map(|group| Message::SteppingDown {
             group: GroupId(group)
         }),
+        any::<u64>().prop_map(|group| Message::VipLost {
+            group: GroupId(group)
+        }),
         (any::<u64>(), time()).prop_map(|(group, silence)| Message::ProbeReport {
             group: GroupId(group),
             silence

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use vip_core::election::machine::GiveUp;
 use vip_elector::cli::daemon_flags;
 use vip_elector::config::options;
 
@@ -33,9 +34,9 @@ fn shell_completions_offer_all_keywords_of_each_option() {
         let offered = options::flags().find(|row| row.name == long && !row.words.is_empty());
         let offered = offered.map(|row| row.words.iter().map(ToString::to_string).collect());
         let taken = taken(long);
-        if flag.get_value_names().is_some_and(is_switch) {
+        if flag.get_value_names().is_some_and(is_switch) && offered.is_none() {
             let both = ["false", "true"].map(str::to_owned);
-            assert_eq!((offered, taken), (None, Some(both.into())), "--{long}");
+            assert_eq!(taken, Some(both.into()), "--{long}");
             continue;
         }
         assert_eq!(offered, taken, "--{long}");
@@ -43,6 +44,32 @@ fn shell_completions_offer_all_keywords_of_each_option() {
     }
     let choices = options::flags().filter(|row| !row.words.is_empty());
     assert_eq!(seen, choices.count());
+}
+
+#[test]
+fn give_up_when_unreachable_defaults_to_auto_and_accepts_every_boolean() {
+    let name = "give-up-when-unreachable";
+    let managed = |text: &str| {
+        let file = format!("ip: 10.0.0.9/24\ninterface: bond0\n{text}");
+        Host::minimal(&file).argument("--manage-vip")
+    };
+    let value = |host: Host| host.good().address_options.gives_up;
+    assert_eq!(value(managed("")), GiveUp::IfLost);
+    assert_eq!(
+        value(managed("").argument(format!("--{name}"))),
+        GiveUp::IfSilent
+    );
+    for (spellings, expected) in [
+        ("auto Auto", GiveUp::IfLost),
+        ("true True yes on 1 t Y", GiveUp::IfSilent),
+        ("false FALSE no off 0 f N", GiveUp::Never),
+    ] {
+        for word in spellings.split(' ') {
+            let flag = managed("").argument(format!("--{name}={word}"));
+            let file = managed(&format!("vip-elector: {{{name}: {word}}}"));
+            assert_eq!([flag, file].map(value), [expected; 2], "{word}");
+        }
+    }
 }
 
 #[test]

@@ -86,7 +86,10 @@ const OPTIONS: &[(&str, &[&str])] = &[
     ("vip-elector.health-mode", &["require", "prefer"]),
     ("vip-elector.health-rise", &["2"]),
     ("vip-elector.health-timeout", &["1ms", "1s"]),
-    ("vip-elector.give-up-when-unreachable", &["true", "false"]),
+    (
+        "vip-elector.give-up-when-unreachable",
+        &["auto", "true", "false"],
+    ),
     (
         "vip-elector.health-url",
         &["http://127.0.0.1/health", "https://a:8443"],

@@ -410,6 +410,10 @@ impl Peers for Nobody {
         false
     }
 
+    fn has_lost_address(&self) -> bool {
+        false
+    }
+
     fn misses_address(&self) -> bool {
         false
     }

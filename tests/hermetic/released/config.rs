@@ -33,6 +33,8 @@ fn options_of_earlier_releases_keep_their_values() {
             let now = Vec::from_iter(now.lines().map(without_origin));
             let missing = then
                 .lines()
+                // The default is `auto` since 0.10, and no sample's file sets `false`.
+                .filter(|line| *line != "give-up-when-unreachable: false")
                 .filter(|line| !now.contains(line) && !changed_defaults(release).contains(line));
             assert_eq!(
                 Vec::from_iter(missing),

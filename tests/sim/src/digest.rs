@@ -108,6 +108,7 @@ impl Digest {
                     Message::HandedOver { group } => self.put((4, group.0)),
                     Message::SteppingDown { group } => self.put((5, group.0)),
                     Message::ProbeReport { group, silence } => self.put((6, group.0, silence)),
+                    Message::VipLost { group } => self.put((7, group.0)),
                 }
             }
             Action::Vouch { to, vouch_request } => self.put((4, to, vouch_request)),

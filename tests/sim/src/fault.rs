@@ -247,11 +247,14 @@ pub enum Fault {
     /// No host can reach another host, the clients or the store. With `splits_store`, the store's
     /// servers cannot reach each other either.
     Outage { splits_store: bool },
+    /// The host's switch port drops the replies to the standbys' probes of the VIP, as a source
+    /// guard does. The host's own address still works.
+    FilterVip { whom: Target },
 }
 
 impl Fault {
     /// The names of all kinds, as returned by [`kind`](Self::kind).
-    const KINDS: [&str; 60] = [
+    const KINDS: [&str; 61] = [
         "kill",
         "freeze",
         "freeze daemon and server",
@@ -312,9 +315,10 @@ impl Fault {
         "address retired",
         "address given away",
         "whole network out",
+        "address filtered",
     ];
 
-    /// Returns the names of the fault kinds that occur in single-group schedules on `store`.
+    /// Returns the names of the fault kinds that are common in single-group schedules on `store`.
     pub fn kinds(store: StoreKind) -> Vec<&'static str> {
         let lacks: &[&str] = match store {
             StoreKind::Consul => &[
@@ -328,8 +332,10 @@ impl Fault {
         };
         let all = Self::KINDS.into_iter();
 
-        all.filter(|kind| !lacks.contains(kind) && *kind != "group stopped")
-            .collect()
+        all.filter(|kind| {
+            !lacks.contains(kind) && !["group stopped", "address filtered"].contains(kind)
+        })
+        .collect()
     }
 
     /// Returns the name of the fault's kind.
@@ -395,6 +401,7 @@ impl Fault {
             Self::Retire { .. } => 57,
             Self::OtherServer { .. } => 58,
             Self::Outage { .. } => 59,
+            Self::FilterVip { .. } => 60,
         }]
     }
 
@@ -437,6 +444,7 @@ impl Fault {
             | Self::DeleteEntry { whom }
             | Self::Drain { whom }
             | Self::CutPort { whom }
+            | Self::FilterVip { whom }
             | Self::ServiceDown { whom, .. }
             | Self::Rename { whom }
             | Self::Restart { whom, .. }

@@ -49,6 +49,9 @@ pub enum ModelRule {
     /// A leader clears the store's record of each VIP that is missing from its configuration. If
     /// disabled, the record stays.
     RecordIsTakenBack,
+    /// A standby tells the leader that its VIP has stopped answering. If disabled, the standby's
+    /// state machine is not notified.
+    LostVipIsReported,
 }
 
 impl ModelRule {
@@ -67,6 +70,7 @@ impl ModelRule {
             Self::PreferredHostReclaims,
             Self::ReclaimRestsAfterExpiry,
             Self::RecordIsTakenBack,
+            Self::LostVipIsReported,
         ])
     }
 

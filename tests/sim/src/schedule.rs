@@ -6,6 +6,7 @@ pub(crate) mod busy;
 mod direct;
 mod edits;
 mod etcd;
+mod filters;
 mod mix;
 mod moves;
 mod neighbours;
@@ -33,6 +34,7 @@ use vip_store::access::StoreKind;
 
 pub use self::busy::has_busy_kernel;
 pub use self::edits::has_edits;
+pub use self::filters::has_filter;
 pub use self::neighbours::has_neighbours;
 pub use self::outages::has_outage;
 pub use self::reboots::{has_reboot, has_stray_warnings};
@@ -208,6 +210,7 @@ impl Schedule {
             _ if has_edits(seed) => edits::draw(seed),
             _ if has_outage(seed) => outages::draw(seed),
             _ if has_reboot(seed) => reboots::draw(seed),
+            _ if has_filter(seed) => filters::draw(seed),
             _ if moves::has(seed) => moves::draw(seed),
             _ => return Self::draw_mix(seed),
         };

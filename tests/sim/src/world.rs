@@ -14,6 +14,7 @@ mod ending;
 mod etcd;
 mod event;
 mod fence;
+mod filtered_vip;
 mod first_leader;
 mod groups;
 mod holder_probes;

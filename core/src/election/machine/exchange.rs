@@ -94,6 +94,8 @@ pub enum Event {
         /// standby then asks the leader to check its own network port. If `found` also reports the
         /// VIP as unreachable, the standby considers that port dead.
         is_missed: bool,
+        /// Whether the VIP is [lost](crate::vip::leader_watch::LeaderWatch::is_lost).
+        is_lost: bool,
     },
     /// This host now receives datagrams at another UDP address, or at none.
     Moved(Option<Contact>),

@@ -6,6 +6,7 @@ use core::net::IpAddr;
 use core::time::Duration;
 
 use super::probes::new_addresses::NewAddressCheck;
+use super::probes::reachability::GiveUp;
 use super::times::MISSED_BEATS;
 use crate::election::candidate::{AddressesId, Candidate, Contact};
 use crate::election::health::Health;
@@ -86,8 +87,8 @@ pub struct Options {
     /// have led since. So the daemon removes the VIP, and probes before adding it again. It cannot
     /// probe first, because the kernel drops ping replies from an address that it has itself.
     pub has_long_lifetime: bool,
-    /// Whether a leader hands over if no standby can reach its VIP.
-    pub hands_over_if_unreachable: bool,
+    /// When a leader hands over because no standby can reach its VIP.
+    pub gives_up: GiveUp,
     /// The health of this host, until an event changes it.
     pub health: Health,
 }
@@ -110,7 +111,7 @@ impl Default for Options {
             probes_before_adding: false,
             new_address_check: None,
             has_long_lifetime: false,
-            hands_over_if_unreachable: false,
+            gives_up: GiveUp::IfLost,
             health: Health::Good,
         }
     }

@@ -63,6 +63,10 @@ pub enum Promise {
     /// Absent other faults, no host treats a VIP that its leader already has as new and waits to
     /// probe it.
     ServedAddressIsKnown,
+    /// Absent other faults, a leader hands over a VIP that has stopped answering the standbys.
+    LostVipMoves,
+    /// A VIP moves for being unreachable only if it has stopped answering, and only once.
+    OnlyLostVipMoves,
 }
 
 impl Promise {
@@ -74,7 +78,9 @@ impl Promise {
             Self::RestartIsFree
             | Self::RebootIsFree
             | Self::SlowStoreHasLeader
+            | Self::OnlyLostVipMoves
             | Self::StaysWithoutStore => Duration::ZERO,
+            Self::LostVipMoves => Duration::from_secs(12),
             Self::PredecessorGoes | Self::TenureIsTakenBack => Duration::from_secs(1),
             Self::PreparedStepsDown => Duration::from_secs(2),
             Self::FailingHandsOverAtOnce | Self::ServedAddressIsKnown => Duration::from_secs(3),
@@ -102,6 +108,8 @@ impl Promise {
             Self::FreeAddressIsAdded => "a free address stays off",
             Self::PreferredHostReclaims => "a preferred host waits in vain",
             Self::ServedAddressIsKnown => "a wait for a served address",
+            Self::LostVipMoves => "an unreachable address stays",
+            Self::OnlyLostVipMoves => "a needless move for unreachability",
             Self::LeaderOnlyListIsReplaced => "a lone list stays",
             Self::FitHostLeads => "a fit host waits in vain",
             Self::LongWaitShows => "a long wait without a word",

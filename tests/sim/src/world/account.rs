@@ -106,6 +106,7 @@ impl World<'_> {
             ) => {
                 self.handed_over(part.seat, &successor.session);
                 self.check_successor(part.seat, &successor.session, *requested);
+                self.check_unreachable_handover(part.seat);
                 self.tally.saw("handovers");
                 if *requested {
                     self.tally.saw("switchovers");

@@ -43,7 +43,10 @@ impl World<'_> {
         if let Some(host) = self.sessions.owner(&leader).filter(|_| is_held) {
             self.read_report(seat, seat.on(host));
         }
-        let machines = self.machines_with_address(seat);
+        let mut machines = self.machines_with_address(seat);
+        let is_filtered =
+            |host| host < self.hosts.len() && self.hosts[seat.on(host)].filter.faults > 0;
+        machines.retain(|machine| !is_filtered(*machine));
         let machines = machines
             .into_iter()
             .filter(|machine| self.receives_frame(seat, *machine, ANSWER_TIME));
@@ -54,6 +57,7 @@ impl World<'_> {
             recent_until: at + Duration::from_secs(6),
             machines: Some(machines.map(|machine| occupant(machine).mac).collect()),
             service: None,
+            reaches_neighbour: false,
         });
         self.after(ANSWER_TIME, Event::LeaderAnswer { seat, id, asked });
     }
@@ -72,13 +76,18 @@ impl World<'_> {
         election.was_answered |= watch.leader() == Some(&asked.leader)
             && asked.machines.as_ref().is_some_and(|all| !all.is_empty());
         let neighbours = watch.needs_neighbours(asked).then_some(neighbours);
-        election.has_finding |= watch.record(asked, neighbours);
+        let asked = ProbeRecord {
+            reaches_neighbour: matches!(neighbours, Some(Neighbours::Others(_))),
+            ..asked.clone()
+        };
+        election.has_finding |= watch.record(&asked, neighbours);
         self.pump(seat.host);
     }
 
     /// Takes the newest result of probing the leader's VIP as an input for the state machine.
     pub(super) fn next_finding(&mut self, seat: Seat) -> Option<Input> {
         let tells_isolation = self.game.broken_in_model != Some(ModelRule::DeadPortWithdraws);
+        let tells_loss = self.game.broken_in_model != Some(ModelRule::LostVipIsReported);
         let election = self.hosts[seat].election.as_mut()?;
         std::mem::take(&mut election.has_finding).then_some(())?;
         let watch = &election.leader_watch;
@@ -94,6 +103,7 @@ impl World<'_> {
             found,
             is_isolated: watch.is_isolated() && tells_isolation,
             is_missed: watch.is_missed(),
+            is_lost: watch.is_lost() && tells_loss,
         })
     }
 

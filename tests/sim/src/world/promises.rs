@@ -77,6 +77,7 @@ impl World<'_> {
 
     fn owed_by_leader(&self, leader: usize, list: Option<&Voters>) -> Vec<(Promise, usize)> {
         let mut open = Vec::from_iter(self.owed_by_dead_port(leader));
+        open.extend(self.owed_by_filtered_leader(leader));
         open.extend(self.owed_second_address(leader));
         open.extend(self.owed_to_standbys(leader));
         open.extend(self.owed_to_preferred_host(leader));

@@ -14,6 +14,7 @@ use super::agent::Service;
 use super::busy::Locks;
 use super::check::Check;
 use super::clients::Outage;
+use super::filtered_vip::VipFilter;
 use super::holder_probes::Sight;
 use super::lists::SentList;
 use super::lone_leader::LeaderOnlyState;
@@ -126,6 +127,7 @@ pub(super) struct SeatState {
     /// How many active faults make the host unfit to lead.
     pub(super) unfit: u32,
     pub(super) preferred_check: PreferredCheck,
+    pub(super) filter: VipFilter,
     /// When the host was drained, if it still is.
     pub(super) drained: Option<Duration>,
 }

@@ -191,6 +191,7 @@ impl World<'_> {
             Fault::Retire { address } => self.retire(address),
             Fault::Outage { splits_store } => self.cut_all(splits_store, false),
             Fault::SecondAddressTaken => self.second_address_taken += 1,
+            Fault::FilterVip { .. } => self.hosts[seat].filter.faults += 1,
             Fault::Replay => self.network.replays += 1,
             Fault::DeleteEntry { .. } => {
                 let entry = entries::candidate_key(key, &self.hosts[host].plan.identity.value());
@@ -300,6 +301,7 @@ impl World<'_> {
             }
             Fault::Outage { splits_store } => self.cut_all(splits_store, true),
             Fault::SecondAddressTaken => self.second_address_taken -= 1,
+            Fault::FilterVip { .. } => self.hosts[seat].filter.faults -= 1,
             Fault::Replay => self.network.replays -= 1,
             Fault::NoMemory { full, .. } => {
                 self.hosts[host].full -= 1;

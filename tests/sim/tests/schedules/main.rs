@@ -14,6 +14,7 @@ use vip_sim::{StoreKind, follow, world};
 use crate::violations::assert_no_violation;
 
 mod companion;
+mod filtered_vip;
 mod inputs;
 mod regressions;
 mod violations;

@@ -6,6 +6,7 @@ use core::cmp::Reverse;
 use super::MachineContext;
 use crate::election::call::Successor;
 use crate::election::candidate::Candidate;
+use crate::election::machine::GiveUp;
 use crate::election::session::SessionId;
 use crate::election::time::Timestamp;
 
@@ -74,17 +75,23 @@ impl MachineContext {
     /// Only a standby that has itself reported the VIP as unreachable qualifies. That host knows
     /// why the VIP has moved, and will not pass it on again for the same reason.
     pub(crate) fn reached_elsewhere(&self, now: Timestamp, own: &SessionId) -> Option<String> {
-        if !self.params.options.hands_over_if_unreachable || !self.reachability.should_give_up(now)
-        {
+        let when = self.params.options.gives_up;
+        if !self.reachability.should_give_up(now, when) {
             return None;
         }
+        // A successor whose `prefer` check fails would hand the VIP straight back, except with
+        // `IfSilent`.
+        let successor = |to| match when {
+            GiveUp::IfSilent => self.successor(own, to),
+            GiveUp::IfLost | GiveUp::Never => self.lasting_successor(own, to),
+        };
         let knows = |session: &SessionId| self.reachability.has_report_from(session);
-        let best = self.successor(own, None)?;
+        let best = successor(None)?;
         if knows(&best.session) {
             return Some(best.value);
         }
         let mut others = self.group.others(own).filter(|other| knows(&other.session));
-        let next = others.find_map(|other| self.successor(own, Some(&other.value)))?;
+        let next = others.find_map(|other| successor(Some(&other.value)))?;
         Some(next.value)
     }
 }

@@ -242,6 +242,11 @@ impl MachineContext {
                     self.reachability.record_report(now, received, silence);
                 }
             }
+            Message::VipLost { group } => {
+                if is_about_us && group == self.params.group {
+                    self.reachability.record_loss(&received);
+                }
+            }
             Message::LeaderQuery => {
                 if is_about_us {
                     self.connectivity.record_doubt();

@@ -6,6 +6,7 @@ use super::MachineContext;
 use crate::election::call::Successor;
 use crate::election::candidate::{Candidate, DEMOTION, is_demoted};
 use crate::election::health::Health;
+use crate::election::machine::GiveUp;
 use crate::election::machine::store_state::group::check_skew::SHORTEST_WAIT;
 use crate::election::rules::Rule;
 use crate::election::session::SessionId;
@@ -25,14 +26,14 @@ impl MachineContext {
     /// has a higher priority. Returns `None` if it should not.
     ///
     /// There is an exception if the VIP was unreachable on the previous leader, because a handover
-    /// could move it back there. This leader then ignores higher priorities. If
-    /// `hands_over_if_unreachable` is set, it ignores better health too.
+    /// could move it back there. This leader then ignores higher priorities. With
+    /// [`GiveUp::IfSilent`], it ignores better health too.
     pub(crate) fn preferred_from(&self, candidate: &Candidate) -> Option<Timestamp> {
         let options = &self.params.options;
         let since = self.group.since_of(&candidate.session)?;
         if let Health::Failing { interval, .. } = *self.health.checks()
             && self.passes(candidate)
-            && !(options.hands_over_if_unreachable && self.reachability.came_unanswered())
+            && !(options.gives_up == GiveUp::IfSilent && self.reachability.came_unanswered())
             && self.keeps(Rule::FailingLeaderHandsOver)
         {
             let wait = match self.keeps(Rule::SuccessorWaitsForInterval) {

@@ -1,8 +1,8 @@
 //! Pure: tracks whether the standbys can reach the leader's VIP, and decides what the leader does
 //! if they cannot.
 //!
-//! Every standby probes the VIP, and reports the result to the leader. If the operator has enabled
-//! it, a leader whose VIP no standby can reach hands the lock over.
+//! Every standby probes the VIP, and reports the result to the leader. A leader whose VIP no
+//! standby can reach hands the lock over, on the evidence that [`GiveUp`] selects.
 //!
 //! The VIP moves only **once** for this reason. The lock goes to a host that could not reach the
 //! VIP itself. That host therefore knows why the VIP has moved, and keeps it until the VIP has been
@@ -20,7 +20,7 @@ use crate::election::candidate::Contact;
 use crate::election::machine::DeadlineReason;
 use crate::election::machine::outbox::Outbox;
 use crate::election::machine::store_state::group::Group;
-use crate::election::peer::{Datagram, GroupId, Message, Reachability};
+use crate::election::peer::{Datagram, GroupId, HAND_OVER_AFTER, Message, Reachability};
 use crate::election::session::SessionId;
 use crate::election::session_record::PreviousSession;
 use crate::election::status::{Holder, Unanswered};
@@ -31,9 +31,6 @@ pub(crate) const REPEAT: Duration = Duration::from_secs(5);
 
 /// How long a standby's report stays valid. That allows for two lost datagrams.
 const ANSWER_LIFETIME: Duration = Duration::from_secs(12);
-
-/// For how long the VIP must have been unreachable for all standbys before the leader hands over.
-const HAND_OVER_AFTER: Duration = Duration::from_secs(8);
 
 /// For how long the VIP must have been reachable for all standbys before it may move again for
 /// being unreachable.
@@ -46,6 +43,18 @@ const REPORT_WINDOW: Duration = Duration::from_secs(6);
 /// The maximum number of standbys whose reports are stored.
 const MAX_STANDBYS: usize = 256;
 
+/// When a leader hands over because no standby can reach its VIP (`give-up-when-unreachable`).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum GiveUp {
+    /// The leader keeps the VIP.
+    Never,
+    /// Only if every standby that reports has reached the VIP in this tenure, and now finds it
+    /// [lost](crate::vip::leader_watch::LeaderWatch::is_lost).
+    IfLost,
+    /// Also if the VIP has never answered, or if only the service on the VIP does not respond.
+    IfSilent,
+}
+
 #[derive(Debug, Default)]
 pub(crate) struct AddressReachability {
     /// The result of this standby's last probe of the VIP, with the session of the host that was
@@ -54,6 +63,8 @@ pub(crate) struct AddressReachability {
     /// Whether the leader's VIP, which has replied before, has missed the last probe although
     /// another machine replied.
     is_missed: bool,
+    /// Whether this standby finds the leader's VIP lost.
+    is_lost: bool,
     /// Whether both of these have happened, in this order: a probe of the leader's VIP got no
     /// reply, and the leader was seen to report that it is cut off from the network. The unanswered
     /// probe alone could also mean that the leader has died.
@@ -81,6 +92,21 @@ struct StandbyReport {
     at: Timestamp,
     sequence: u64,
     silent_since: Option<Timestamp>,
+    /// Whether this or an earlier report of the standby said that it reaches the VIP. The standby's
+    /// own record may date from an earlier tenure of this leader's session.
+    has_reached: bool,
+    /// The sequence number of the standby's newest [`Message::VipLost`], if it has sent one.
+    lost_sequence: Option<u64>,
+}
+
+impl StandbyReport {
+    /// Returns whether the report is recent, and says that a VIP which used to answer is lost. A
+    /// standby stops reporting when it reaches no other machine, so an old report proves nothing.
+    fn shows_loss(&self, now: Timestamp) -> bool {
+        self.has_reached
+            && self.lost_sequence >= Some(self.sequence)
+            && now < self.at + REPORT_WINDOW
+    }
 }
 
 impl AddressReachability {
@@ -110,8 +136,9 @@ impl AddressReachability {
         leader: SessionId,
         found: Option<Reachability>,
         is_missed: bool,
+        is_lost: bool,
     ) {
-        self.is_missed = is_missed;
+        (self.is_missed, self.is_lost) = (is_missed, is_lost);
         let last = self.found.as_ref();
         self.is_miss_confirmed &= is_missed && last.is_some_and(|(of, _)| *of == leader);
         self.found = found.map(|found| (leader, found));
@@ -144,6 +171,9 @@ impl AddressReachability {
         }
         let group = group_id;
         send(Message::ProbeReport { group, silence });
+        if self.is_lost {
+            send(Message::VipLost { group });
+        }
     }
 
     pub(crate) fn deadline(
@@ -185,6 +215,8 @@ impl AddressReachability {
             at: now,
             sequence: datagram.sequence,
             silent_since: (!silence.is_zero()).then(|| now.before(silence)),
+            has_reached: silence.is_zero() || last.is_some_and(|last| last.has_reached),
+            lost_sequence: last.and_then(|last| last.lost_sequence),
         };
         self.reported.insert(datagram.from, reported);
         let mut all = self.reported.values();
@@ -192,6 +224,13 @@ impl AddressReachability {
             true => self.answers_since.or(Some(now)),
             false => None,
         };
+    }
+
+    /// Records a standby's [`Message::VipLost`], which may arrive before or after its report.
+    pub(crate) fn record_loss(&mut self, datagram: &Datagram) {
+        if let Some(report) = self.reported.get_mut(&datagram.from) {
+            report.lost_sequence = report.lost_sequence.max(Some(datagram.sequence));
+        }
     }
 
     /// Drops the standbys' expired reports on whether they can reach the VIP.
@@ -280,10 +319,15 @@ impl AddressReachability {
 
     /// Returns whether this leader should hand over because its VIP is unreachable. All standbys
     /// that report must have failed to reach the VIP for at least `HAND_OVER_AFTER`.
-    pub(crate) fn should_give_up(&self, now: Timestamp) -> bool {
+    pub(crate) fn should_give_up(&self, now: Timestamp, when: GiveUp) -> bool {
+        let is_wanted = match when {
+            GiveUp::Never => false,
+            GiveUp::IfLost => self.reported.values().all(|report| report.shows_loss(now)),
+            GiveUp::IfSilent => true,
+        };
         let is_long =
             |since| now >= since + HAND_OVER_AFTER && now >= self.reported_since + REPORT_WINDOW;
-        self.may_give_up && self.silent_since().is_some_and(is_long)
+        is_wanted && self.may_give_up && self.silent_since().is_some_and(is_long)
     }
 
     pub(crate) fn has_report_from(&self, standby: &SessionId) -> bool {
@@ -312,8 +356,8 @@ mod tests {
     #[test]
     fn leader_hands_over_if_no_standby_reaches_vip() {
         let leader = reported_silent(AddressReachability::after(&PreviousSession::Nothing));
-        assert!(!leader.should_give_up(at(6999)));
-        assert!(leader.should_give_up(at(7000)));
+        assert!(!leader.should_give_up(at(6999), GiveUp::IfSilent));
+        assert!(leader.should_give_up(at(7000), GiveUp::IfSilent));
     }
 
     #[test]
@@ -324,7 +368,8 @@ mod tests {
             voter(3).session,
             Some(Reachability::SilentSince(at(0))),
             false,
+            false,
         );
-        assert!(!reported_silent(standby).should_give_up(at(7000)));
+        assert!(!reported_silent(standby).should_give_up(at(7000), GiveUp::IfSilent));
     }
 }

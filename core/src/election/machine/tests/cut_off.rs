@@ -127,6 +127,7 @@ fn standby_evicts_unreachable_leader_even_if_its_heartbeats_still_arrive() {
         found,
         is_isolated: false,
         is_missed: false,
+        is_lost: false,
     });
     assert!(deposes(&mut bench, true, Neighbours::Others));
 }
@@ -197,6 +198,7 @@ fn standby_considers_itself_cut_off_while_no_neighbour_answers_its_probes() {
             found,
             is_isolated: false,
             is_missed: false,
+            is_lost: false,
         });
         bench.advance(ms(50));
         bench.step(heartbeat(bench.now.sequence()));
@@ -247,6 +249,7 @@ fn partitioned_leader_is_deposed_after_a_single_unanswered_vip_probe() {
             found,
             is_isolated: false,
             is_missed,
+            is_lost: false,
         });
         assert_eq!(
             deposes(&mut bench, true, Neighbours::Others),
@@ -267,5 +270,6 @@ fn isolation(is_isolated: bool) -> Event {
         found: None,
         is_isolated,
         is_missed: false,
+        is_lost: false,
     }
 }

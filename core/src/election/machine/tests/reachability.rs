@@ -1,5 +1,7 @@
 //! Tests of a leader whose VIP the standbys cannot reach.
 
+mod lost;
+
 use super::peers::FROM;
 use super::takeover::{candidate, confirmed_for, options, others, ours, successor};
 use super::*;
@@ -13,7 +15,7 @@ const GROUP: GroupId = GroupId(1);
 fn giving_up() -> Options {
     Options {
         peer_interval: Some(ms(100)),
-        hands_over_if_unreachable: true,
+        gives_up: GiveUp::IfSilent,
         ..options()
     }
 }
@@ -27,6 +29,10 @@ fn receive_report(bench: &mut Bench, by: &str, silence: u64) {
 
 fn receive_raw_report(bench: &mut Bench, by: &str, sequence: u64, group: GroupId, silence: u64) {
     let silence = Duration::from_secs(silence);
+    receive(bench, by, sequence, Message::ProbeReport { group, silence });
+}
+
+fn receive(bench: &mut Bench, by: &str, sequence: u64, message: Message) {
     bench.step(Event::Received {
         at: bench.now,
         from: FROM,
@@ -34,7 +40,7 @@ fn receive_raw_report(bench: &mut Bench, by: &str, sequence: u64, group: GroupId
             from: SessionId::new(by),
             leader: SessionId::new("ours"),
             sequence,
-            message: Message::ProbeReport { group, silence },
+            message,
         },
     });
 }
@@ -82,6 +88,7 @@ fn finds(bench: &mut Bench, leader: &str, found: Option<Reachability>) {
         found,
         is_isolated: false,
         is_missed: false,
+        is_lost: false,
     });
 }
 
@@ -138,7 +145,7 @@ fn leader_status_shows_how_many_standbys_cannot_reach_the_vip() {
     assert_eq!(unanswered(&bench), None);
 
     let keeping = Options {
-        hands_over_if_unreachable: false,
+        gives_up: GiveUp::Never,
         ..giving_up()
     };
     let mut bench = Bench::leading(keeping, others());
@@ -190,7 +197,7 @@ fn leader_keeps_vip_if_one_standby_reaches_it_or_handover_is_impossible() {
     assert!(bench.leads(), "it answers web3");
 
     let keeping = Options {
-        hands_over_if_unreachable: false,
+        gives_up: GiveUp::Never,
         ..giving_up()
     };
     let mut bench = Bench::leading(keeping, others());

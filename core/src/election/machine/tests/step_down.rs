@@ -248,6 +248,7 @@ fn after_finding(mut bench: Bench, found: Reachability, is_missed: bool) -> Benc
         found,
         is_isolated: false,
         is_missed,
+        is_lost: false,
     });
     for _ in 0..20 {
         bench.step(heartbeat(bench.now.sequence()));
