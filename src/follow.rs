@@ -15,6 +15,7 @@ pub(crate) mod reachability;
 mod replicas;
 mod report;
 mod source;
+mod vip_check;
 pub(crate) mod wire;
 
 pub(crate) use self::cluster::{Cluster, NOT_IN_V3};

@@ -35,6 +35,7 @@ pub mod patroni;
 mod rules;
 #[cfg(test)]
 mod tests;
+pub mod vip_check;
 
 pub use self::machine::{Action, Event, Machine, Position, Requester};
 pub use self::params::Abilities;

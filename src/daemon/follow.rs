@@ -105,7 +105,7 @@ pub(super) async fn supervise(
     let knows_peers = has_peers && source.has_members();
     let abilities = abilities(kernel.as_deref(), &group, knows_peers, was_holder);
     let machine = Machine::new(follow.params, abilities, random()?);
-    let network = vips.map(|kernel| Network::new(kernel, &group.vips));
+    let network = vips.map(|kernel| Network::new(kernel, &group));
     let answers = vips
         .filter(|_| has_peers)
         .map(|kernel| ReachabilityProbes::start(kernel, &group));

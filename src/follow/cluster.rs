@@ -1,6 +1,6 @@
 //! Pure: the daemon's view of a Patroni cluster: its members, its settings and this host's Patroni.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use url::Url;
@@ -80,6 +80,14 @@ impl Cluster {
     pub(super) fn known(&self) -> impl Iterator<Item = (&String, &Member)> {
         self.others()
             .chain(self.former.iter().map(|(name, member)| (name, member)))
+    }
+
+    /// Returns the IP addresses of all current and former Patroni members, except this host.
+    pub(super) fn peer_addresses(&self) -> Vec<IpAddr> {
+        let all = self
+            .known()
+            .flat_map(|(_, member)| member.addresses.iter().chain(&member.database));
+        BTreeSet::from_iter(all.copied()).into_iter().collect()
     }
 
     pub(super) fn find(&self, id: PeerId) -> Option<(&String, &Member)> {

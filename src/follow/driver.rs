@@ -1,7 +1,6 @@
 //! Driver: runs the state machine of Patroni mode. If the driver is dropped, the VIP task removes
 //! the VIP.
 
-use std::collections::BTreeSet;
 use std::future::pending;
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,6 +15,7 @@ use vip_core::election::call::Failure;
 use vip_core::election::health::Health;
 use vip_core::election::target::VipTarget;
 use vip_core::election::time::Timestamp;
+use vip_core::follow::vip_check::Finding;
 use vip_core::follow::{Action, Event, Machine, Position, Seen};
 
 use super::cluster::Cluster;
@@ -85,6 +85,14 @@ pub(crate) async fn run(machine: Machine, world: Environment) {
         replicas: Replicas::default(),
         knows_members: false,
     };
+    if let Some(network) = driver.world.network.clone() {
+        let cluster = driver.world.cluster.clone();
+        let checking = async move {
+            network.checker.run(cluster).await;
+            (Event::DeadlineReached, None)
+        };
+        driver.requests.push(checking.boxed());
+    }
     let mut event = Event::DeadlineReached;
     while driver.run_once(event) != Position::Stopped {
         tokio::task::consume_budget().await;
@@ -205,6 +213,9 @@ impl Driver {
             self.check_earlier_replicas(now, &source, &cluster);
         }
         if let Some(network) = &self.world.network {
+            if self.machine.has_seen_holder() {
+                network.checker.record(Finding::Member);
+            }
             let mut occupant = lock(&network.occupant);
             occupant.take_if(|_| !matches!(self.machine.position(now), Position::Waiting(_)));
             self.reporter.occupant = *occupant;
@@ -335,17 +346,13 @@ impl Driver {
                 let Some(network) = self.world.network.clone() else {
                     return;
                 };
-                let hosts = cluster
-                    .known()
-                    .flat_map(|(_, member)| member.addresses.iter().chain(&member.database));
                 // This host does not take the VIP while another machine answers pings for it.
                 // Decide whether to count only replies from Patroni members. For a replica's VIP,
                 // always count every reply, because the ping is its only protection against split
                 // brain.
                 let members_only =
                     (members_only || self.knows_members) && !source.settings().is_for_replicas;
-                let hosts =
-                    members_only.then(|| BTreeSet::from_iter(hosts.copied()).into_iter().collect());
+                let hosts = members_only.then(|| cluster.peer_addresses());
                 network
                     .is_taken(hosts)
                     .map(move |is_taken| (Event::Network { sent, is_taken }, None))

@@ -9,7 +9,8 @@ use vip_core::election::status::Occupant;
 use vip_core::vip::duplicates::holders;
 
 use super::cluster::Member;
-use crate::config::Vip;
+use super::vip_check::VipChecker;
+use crate::config::{Group, Vip};
 use crate::vip::fence::leftovers;
 use crate::vip::shared_kernel::SharedKernel;
 
@@ -18,14 +19,16 @@ pub(crate) struct Network {
     vips: Vec<Vip>,
     /// The machine that replied to the last probe for the VIP, if any.
     pub(super) occupant: Mutex<Option<Occupant>>,
+    pub(super) checker: VipChecker,
 }
 
 impl Network {
-    pub(crate) fn new(kernel: &Arc<SharedKernel>, vips: &[Vip]) -> Arc<Self> {
+    pub(crate) fn new(kernel: &Arc<SharedKernel>, group: &Arc<Group>) -> Arc<Self> {
         Arc::new(Self {
             kernel: Arc::clone(kernel),
-            vips: vips.to_vec(),
+            vips: group.vips.clone(),
             occupant: Mutex::default(),
+            checker: VipChecker::new(kernel, group),
         })
     }
 
@@ -34,15 +37,16 @@ impl Network {
     }
 
     /// Probes whether one of `hosts` has the VIP. If `hosts` is `None`, probes whether any machine
-    /// has it.
+    /// has it. Until a member has held the VIP, any machine that answers ARP or NDP counts too.
     pub(super) async fn is_taken(self: Arc<Self>, hosts: Option<Vec<IpAddr>>) -> bool {
+        let unknown_host = self.checker.occupant().await;
         let last = *lock(&self.occupant);
         let (asker, known) = (
             &self.kernel.announcements.prober,
             hosts.as_deref().unwrap_or_default(),
         );
         let (_, replies) = asker.probe_holder(&self.vips, known, last).await;
-        let found = holders(&replies, hosts.is_none()).next();
+        let found = holders(&replies, hosts.is_none()).next().or(unknown_host);
         *lock(&self.occupant) = found;
         found.is_some()
     }

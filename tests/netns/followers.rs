@@ -6,6 +6,7 @@
 mod replicas;
 mod site;
 mod stand_in;
+mod used_address;
 mod verdicts;
 
 use std::error::Error;
@@ -71,7 +72,22 @@ pub(crate) fn trials() -> Vec<Trial> {
     };
     let (mut paused, mut nameless) = (with_ttl(SHORT_TTL), replicas);
     (paused.patroni.is_paused, nameless.patroni.is_nameless) = (true, true);
-    let tests: [(&str, Site, Test); 23] = [
+    let tests: [(&str, Site, Test); 26] = [
+        (
+            "do_not_take_address_of_server_that_drops_pings",
+            pair,
+            used_address::server,
+        ),
+        (
+            "ignore_other_machines_once_a_member_has_held_vip",
+            pair,
+            used_address::after_member,
+        ),
+        (
+            "take_vip_for_which_only_a_proxy_answers",
+            pair,
+            used_address::proxy,
+        ),
         (
             "report_at_risk_while_daemon_on_replica_is_down",
             pair,

@@ -126,12 +126,23 @@ fn moves_if_lost(cluster: &mut Cluster, leader: &str) -> TestResult<()> {
 
     // The leader's own address must keep working, so ignore only the requests for the VIP.
     let (since, vip) = (Instant::now(), cluster.vip().to_string());
-    let rule = ["rule", "add", "priority", "0", "to", &vip, "iif", "eth0", "blackhole"];
+    let rule = [
+        "rule",
+        "add",
+        "priority",
+        "0",
+        "to",
+        &vip,
+        "iif",
+        "eth0",
+        "blackhole",
+    ];
     let namespace = host.namespace();
     namespace.ip(&["rule", "add", "priority", "1", "table", "local"])?;
     namespace.ip(&["rule", "delete", "priority", "0"])?;
     namespace.ip(&rule)?;
-    host.log().wait_for("no standby could reach the VIP", 0, LIMIT)?;
+    host.log()
+        .wait_for("no standby could reach the VIP", 0, LIMIT)?;
     let next = cluster.wait_for_successor(since, leader, LIMIT)?.by;
     until_standbys_report(cluster, &next, true)
 }

@@ -143,6 +143,11 @@ impl Machine {
         self.abilities.was_holder
     }
 
+    /// Returns whether this process has seen a Patroni member, possibly this host, with a lease.
+    pub const fn has_seen_holder(&self) -> bool {
+        self.peers.holder_seen_at.is_some()
+    }
+
     /// Returns whether the Patroni member `id` may still have the right to hold the VIP. The daemon
     /// saves such members to disk, so that it still knows about them after a restart.
     pub fn may_have_lease(&self, id: PeerId) -> bool {

@@ -14,7 +14,7 @@ use vip_core::election::status::Occupant;
 use vip_core::election::time::Timestamp;
 use vip_core::vip::duplicates::Reply;
 use vip_core::vip::holder_probe::{HolderProbe, MAX_ADDRESSES, ReplyKind, RoundRequests};
-use vip_netlink::{Error, Link, Tables};
+use vip_netlink::{Error, Link, Mac, Tables};
 
 use super::request::ProbeSender;
 use super::source;
@@ -76,6 +76,25 @@ impl ProbeSender {
                 if !replies.so_far().is_empty() {
                     return true;
                 }
+            }
+        }
+        false
+    }
+
+    /// Returns whether the machine with this MAC address, on the network of `vip`, also has one of
+    /// the IPs in `hosts`. Tries both a ping and ARP or NDP, because a host may ignore either.
+    pub(crate) async fn is_one_of(&self, vip: &Vip, mac: [u8; 6], hosts: &[IpAddr]) -> bool {
+        let sockets = self.ping_sockets();
+        for host in hosts {
+            let Ok(Some((link, source))) = self.locate(&vip.interface, *host).await else {
+                continue;
+            };
+            let pings = self.ping(&sockets, &link, source, *host);
+            let claims = self.send_probe(&link, Some(source), *host);
+            sleep(HOLDER_ANSWER_TIME).await;
+            let mut replies = [pings, claims].into_iter().flatten();
+            if replies.any(|replies| replies.so_far().contains(&Mac(mac))) {
+                return true;
             }
         }
         false

@@ -120,7 +120,7 @@ impl Machine {
             let schedule = members.filter(|_| !is_waiting || now < peer.owed.promised_until);
             (peer.request.due_at(schedule), Action::QueryMember(*id))
         });
-        let members_only = self.peers.holder_seen_at.is_some();
+        let members_only = self.has_seen_holder();
         let requests = [
             (
                 self.requests.read_at(&self.params, read, self.need(now)),
