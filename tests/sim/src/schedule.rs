@@ -104,17 +104,9 @@ pub struct Surroundings {
     pub has_plain_files: bool,
     /// The `reclaim-after` of all hosts.
     pub reclaim_after: Option<Duration>,
-    /// The `prefer` check, if it runs seldom and all of its failures are shared by all hosts.
-    pub slow_check: Option<SlowCheck>,
-}
-
-/// A `prefer` check that runs less often than by default, such as a script in Consul.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct SlowCheck {
-    /// The time between two runs.
-    pub interval: Duration,
-    /// Whether the daemons know the interval. Old Consul agents do not report it.
-    pub is_reported: bool,
+    /// The interval of the `prefer` check, if it runs seldom and all of its failures are shared by
+    /// all hosts.
+    pub slow_check: Option<Duration>,
 }
 
 /// The configuration of one host.

@@ -8,7 +8,7 @@ use std::time::Duration;
 use fastrand::Rng;
 
 use super::{
-    CALM, HostPlan, Schedule, SlowCheck, Surroundings, Timed, millis, plan, shipped, spread,
+    CALM, HostPlan, Schedule, Surroundings, Timed, millis, plan, shipped, spread,
 };
 use crate::fault::{Fault, Record, Target, Ways};
 
@@ -26,12 +26,9 @@ pub(super) fn draw(seed: u64) -> Schedule {
         0..2 => (vec![restart_without_record(draw)], false),
         2..5 => (failing_checks(draw, &mut hosts), false),
         5 => {
-            let check = SlowCheck {
-                interval: millis(draw, 3_000, 10_000),
-                is_reported: draw.bool(),
-            };
-            surroundings.slow_check = Some(check);
-            (shared_failures(draw, count, check), false)
+            let interval = millis(draw, 3_000, 10_000);
+            surroundings.slow_check = Some(interval);
+            (shared_failures(draw, count, interval), false)
         }
         6..9 => (other_group(draw), true),
         9..14 => (migration(draw, &mut hosts), true),
@@ -88,15 +85,12 @@ fn failing_checks(draw: &mut Rng, hosts: &mut [HostPlan]) -> Vec<Timed> {
 
 /// Draws three failures of something that all hosts depend on. Each host notices the start and the
 /// end of a failure at its next run of the check.
-fn shared_failures(draw: &mut Rng, hosts: usize, check: SlowCheck) -> Vec<Timed> {
-    let interval = check.interval;
+fn shared_failures(draw: &mut Rng, hosts: usize, interval: Duration) -> Vec<Timed> {
     let first_runs = Vec::from_iter((0..hosts).map(|_| interval.mul_f64(draw.f64())));
-    // An unknown interval is estimated from a failure that two hosts show at the same time.
-    let shortest = if check.is_reported { 0.3 } else { 2.0 };
     let (mut end, mut faults) = (CALM + interval, Vec::new());
     for _ in 0..3 {
         let start = end + interval.mul_f64(1.0 + draw.f64());
-        end = start + interval.mul_f64(shortest + draw.f64());
+        end = start + interval.mul_f64(0.3 + draw.f64());
         for (host, first_run) in first_runs.iter().enumerate() {
             let next_run = |at: Duration| {
                 let runs = (at - *first_run).as_nanos() / interval.as_nanos() + 1;

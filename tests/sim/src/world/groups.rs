@@ -269,7 +269,7 @@ impl World<'_> {
         match checked == Health::Good && self.hosts[seat].preferred_check.fails() {
             true => Health::Failing {
                 reason: "preferred check".into(),
-                interval: self.reported_check_interval(),
+                interval: Some(self.preferred_check_interval()),
             },
             false => checked,
         }

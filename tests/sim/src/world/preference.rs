@@ -116,12 +116,10 @@ impl World<'_> {
         )
     }
 
-    /// Returns the interval of the check, as far as the daemons know it.
-    pub(super) fn reported_check_interval(&self) -> Option<Duration> {
-        match self.schedule.surroundings.slow_check {
-            Some(check) => check.is_reported.then_some(check.interval),
-            None => Some(DEFAULT_INTERVAL),
-        }
+    /// Returns the time between two runs of the `prefer` check.
+    pub(super) fn preferred_check_interval(&self) -> Duration {
+        let slow = self.schedule.surroundings.slow_check;
+        slow.unwrap_or(DEFAULT_INTERVAL)
     }
 
     /// Checks that failures which all hosts share move the VIP only once, if nothing else goes

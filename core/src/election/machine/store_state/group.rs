@@ -78,7 +78,6 @@ impl Group {
 
     pub(crate) fn update(&mut self, now: Timestamp, read: GroupRead) {
         let (candidates, voters, members) = (read.candidates, read.voters, read.members);
-        self.check_skew.record_candidates(now, &candidates);
         self.arrivals.retain(|(_, at)| now < *at + SETTLING);
         // With `health-mode: prefer`, a host stays a candidate while its health check fails. When
         // the check passes again, treat the host as a candidate that has just arrived.
