@@ -15,7 +15,7 @@ use vip_store::consul::{GOES_WITHOUT_TOKEN, refused_check};
 use super::agent;
 use super::report::{Findings, Subject};
 use crate::config::duration::{self, Go};
-use crate::health::Warning;
+use crate::health::{Warning, is_of_check};
 use crate::status::GroupReport;
 
 /// The facts gathered from Consul.
@@ -70,7 +70,8 @@ impl ConsulFacts {
     /// token may not read the check.
     ///
     /// A daemon can become a candidate only if the check exists. If the check is critical, Consul
-    /// says so when it refuses to create the daemon's session.
+    /// says so when it refuses to create the daemon's session. A daemon that cannot lead for
+    /// another reason, such as a drain, has no evidence either way.
     pub(super) fn infer_check_from_daemon(&mut self, known: &str, daemon: &GroupReport) {
         let has_acl = !matches!(self.token, Ok(None)) && !self.lacks_daemons_token;
         // The daemon's report quotes the error with which Consul refused to create a session.
@@ -91,6 +92,11 @@ impl ConsulFacts {
                 }));
             } else if daemon.candidate {
                 let message = format!("check '{id}' exists, but the token may not read it");
+                *check = Err(Failure::new(FailureKind::Denied, message));
+            } else if refusal.is_none() && !is_of_check(&daemon.health) {
+                let message = format!(
+                    "cannot tell whether check '{id}' exists, because the token may not be allowed to read it"
+                );
                 *check = Err(Failure::new(FailureKind::Denied, message));
             }
         }
@@ -146,8 +152,11 @@ pub(crate) struct Requirements {
 /// service would then be replaced more slowly than a dead host, which is unlikely to be intended.
 const SLOW_CHECK: Duration = Duration::from_secs(15);
 
-/// Consul's default timeout for a check that sets none.
+/// Consul's default timeout for a check that sets none, unless the check is a script.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Consul's default timeout for a script check.
+const SCRIPT_TIMEOUT: Duration = Duration::from_secs(30);
 
 const RERUN_ADVICE: &str = "rerun doctor once Consul's servers respond";
 
@@ -457,7 +466,7 @@ fn evaluate_check(
         None => findings.unknown(
             Subject::Check,
             format!("cannot determine the interval of check '{id}'"),
-            "check its definition: detecting a failure takes up to interval plus timeout (recommended: 2s and 1s)",
+            "check its definition: detecting a failure takes up to interval plus timeout (recommended: 2s and 1s), times failures_before_critical",
         ),
     }
 }
@@ -488,16 +497,26 @@ fn evaluate_definition(id: &str, settings: &CheckSettings, findings: &mut Findin
             format!("check '{id}' has no interval, so Consul does not run it periodically"),
         );
     };
-    let timeout = read(&settings.timeout).unwrap_or(CHECK_TIMEOUT);
-    let within = interval + timeout;
+    let timeout = read(&settings.timeout).unwrap_or(match settings.is_script {
+        true => SCRIPT_TIMEOUT,
+        false => CHECK_TIMEOUT,
+    });
+    let failures = settings.failures_before_critical.max(1);
+    let within = interval.saturating_add(timeout).saturating_mul(failures);
+    let repeats = match failures {
+        1 => String::new(),
+        _ => format!(" and must fail {failures} times"),
+    };
     let noticed = format!(
-        "check '{id}' runs every {}, so a failure is detected within {}",
+        "check '{id}' runs every {}{repeats}, so a failure is detected within {}",
         Go(interval),
         Go(within)
     );
     if within > SLOW_CHECK {
-        let remedy =
-            "lower interval and timeout in the check's definition (recommended: 2s and 1s)";
+        let remedy = match failures {
+            1 => "lower interval and timeout in the check's definition (recommended: 2s and 1s)",
+            _ => "lower failures_before_critical, interval or timeout in the check's definition",
+        };
         findings.warning(Subject::Check, noticed, remedy);
     } else {
         findings.ok(Subject::Check, noticed);

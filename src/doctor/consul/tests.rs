@@ -44,6 +44,7 @@ fn definition(interval: &str, timeout: &str, status: &str) -> CheckSettings {
         interval: interval.to_owned(),
         timeout: timeout.to_owned(),
         status: status.to_owned(),
+        ..CheckSettings::default()
     }
 }
 
@@ -234,6 +235,24 @@ fn each_consul_fault_is_reported_with_expected_severity() {
             "detected within 20s",
         ),
         (
+            with_check(CheckSettings {
+                is_script: true,
+                ..definition("2s", "0s", "passing")
+            }),
+            warning,
+            "check",
+            "detected within 32s",
+        ),
+        (
+            with_check(CheckSettings {
+                failures_before_critical: 12,
+                ..definition("2s", "1s", "passing")
+            }),
+            warning,
+            "check",
+            "must fail 12 times, so a failure is detected within 36s",
+        ),
+        (
             with_check(definition("2s", "1s", "")),
             warning,
             "check",
@@ -299,6 +318,32 @@ fn doctor_reports_nonexistent_consul_health_check_as_problem_if_acls_are_disable
     };
     let fragments = "no check with the id 'web'";
     assert_alone(&bad(&facts), Level::Problem, "check", fragments);
+}
+
+#[test]
+fn invisible_check_is_a_problem_only_if_running_daemon_misses_it_too() {
+    let refusal = "cannot create session: Missing check 'web' registration";
+    for (health, trouble, level) in [
+        ("drained", None, Level::Unknown),
+        ("node maintenance is on", None, Level::Unknown),
+        ("healthy", Some(refusal), Level::Problem),
+        ("check 'web' is not visible", None, Level::Problem),
+    ] {
+        let daemon = serde_json::json!({
+            "group": "k", "value": "web1", "role": "standby", "since": "", "candidate": false,
+            "priority": 0, "health": health, "trouble": trouble, "addresses": [],
+            "transitions": [], "lost": {},
+        });
+        let mut facts = ConsulFacts {
+            token: Ok(Some(Token {
+                expiration_time: None,
+            })),
+            checks: checked(Ok(None)),
+            ..good()
+        };
+        facts.infer_check_from_daemon("web", &serde_json::from_value(daemon).unwrap());
+        assert_alone(&bad(&facts), level, "check", "the token may not");
+    }
 }
 
 #[test]

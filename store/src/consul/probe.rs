@@ -76,10 +76,14 @@ pub struct CheckSettings {
     /// The time from one run to the next, formatted as Go formats durations; `0s` if it does not
     /// run by itself.
     pub interval: String,
-    /// The timeout of one run; `0s` for Consul's default of 10 s.
+    /// The timeout of one run; `0s` for Consul's default.
     pub timeout: String,
     /// The state before the first run; empty for critical.
     pub status: String,
+    /// Whether the check runs a program.
+    pub is_script: bool,
+    /// How many runs in a row must fail before the check is critical; 0 has the same effect as 1.
+    pub failures_before_critical: u32,
 }
 
 impl Client {
@@ -294,6 +298,9 @@ fn checks(settings: &Value) -> Vec<CheckSettings> {
                 interval: text(&check["Interval"]),
                 timeout: text(&check["Timeout"]),
                 status: text(&check["Status"]),
+                is_script: !list(&check["ScriptArgs"]).is_empty(),
+                failures_before_critical: u32::deserialize(&check["FailuresBeforeCritical"])
+                    .unwrap_or_default(),
             }
         })
         .filter(|check| !check.id.is_empty())
@@ -316,7 +323,8 @@ mod tests {
                 { "Check": { "CheckID": "" }, "Checks": [
                     { "CheckID": "web", "Interval": "2s", "Timeout": "1s", "Status": "passing" },
                 ] },
-                { "Check": { "CheckID": "one", "Interval": "3s" }, "Checks": null },
+                { "Check": { "CheckID": "one", "Interval": "3s", "ScriptArgs": ["true"],
+                    "FailuresBeforeCritical": 4 }, "Checks": null },
             ],
         });
         let check = |id: &str, interval: &str, timeout: &str, status: &str| CheckSettings {
@@ -324,13 +332,18 @@ mod tests {
             interval: interval.into(),
             timeout: timeout.into(),
             status: status.into(),
+            ..CheckSettings::default()
         };
         assert_eq!(
             checks(&settings),
             [
                 check("node", "5s", "0s", ""),
                 check("web", "2s", "1s", "passing"),
-                check("one", "3s", "", ""),
+                CheckSettings {
+                    is_script: true,
+                    failures_before_critical: 4,
+                    ..check("one", "3s", "", "")
+                },
             ]
         );
         assert_eq!(checks(&Value::Null), []);
