@@ -109,9 +109,9 @@ pub(crate) struct Warning {
 
 impl Warning {
     pub(crate) fn of(check: &Check, is_script: bool) -> Self {
-        let how = if is_script { "exits with 1" } else { "warns" };
+        // Do not name a script's exit status: with `failures_before_warning`, it may also be 2.
         Self {
-            what: with_output(about_check(&check.id, how), &check.output),
+            what: with_output(about_check(&check.id, "warns"), &check.output),
             is_failure: is_script,
             interval: None,
         }
@@ -220,6 +220,13 @@ pub(super) fn missing(id: &str) -> Health {
     Health::Bad(about_check(id, &state).into())
 }
 
+/// Returns the health of a host whose agent has removed a check that the catalog still shows.
+pub(super) fn removed(id: &str) -> Health {
+    let state = "is missing on this host's Consul agent, although the catalog still shows it; \
+                 register the check again";
+    Health::Bad(about_check(id, state).into())
+}
+
 /// Returns a warning if Consul seems to hide some of this node's checks. Before 1.11, it silently
 /// omits those that the token may not read.
 ///
@@ -317,6 +324,7 @@ mod tests {
         assert_eq!(read("new"), (true, Some(Duration::from_secs(90))));
         assert_eq!(read("old"), (true, None));
         assert_eq!(read("http"), (false, None));
+        assert_eq!(shown.warnings["new"].what.text, "check 'new' warns");
     }
 
     #[test]

@@ -10,7 +10,7 @@ use tokio::time::{MissedTickBehavior, interval};
 use vip_base::clock;
 use vip_core::election::check::POLL_INTERVAL;
 use vip_core::election::health::Health;
-use vip_store::consul::own_agent::{Answer, OwnAgent};
+use vip_store::consul::own_agent::{OwnAgent, Response};
 
 use super::evaluate::{Listed, Shown, Wanted};
 use super::polled::PolledCheck;
@@ -113,7 +113,7 @@ pub(super) async fn follow(
     let mut polls = interval(POLL_INTERVAL);
     polls.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut checks: BTreeMap<String, PolledCheck> = BTreeMap::new();
-    let mut answer: Option<Answer> = None;
+    let mut response: Option<Response> = None;
     loop {
         let (now, listed) = (clock::now(), catalog.borrow().clone());
         let Wanted { check_id, mode } = wanted();
@@ -125,18 +125,28 @@ pub(super) async fn follow(
                 .entry(id)
                 .or_insert_with_key(|id| PolledCheck::new(id, now));
         }
-        if let Some((answer, agent)) = answer.zip(agent.as_ref()) {
-            let shown = answer
-                .shown
-                .map(|checks| Shown::of(&checks, agent.scripts()));
-            for check in checks.values_mut() {
-                if answer.was_interrupted {
-                    check.interrupted(now);
+        match (response, agent.as_mut().filter(|_| !checks.is_empty())) {
+            (Some(Response::Checks(answer)), Some(agent)) => {
+                let shown = answer
+                    .shown
+                    .map(|checks| Shown::of(&checks, agent.scripts()));
+                for (id, check) in &mut checks {
+                    if answer.was_interrupted {
+                        check.interrupted(now);
+                    }
+                    let in_catalog = answer.in_catalog.get(id).copied();
+                    check.take(now, shown.as_ref(), in_catalog, mode, &listed);
                 }
-                check.take(now, shown.as_ref(), mode, &listed);
+                let unlisted = checks.iter().filter(|(_, check)| check.needs_catalog);
+                agent.request_catalog(unlisted.map(|(id, _)| id.clone()).collect());
             }
-        } else if let Some(agent) = agent.as_mut().filter(|_| !checks.is_empty()) {
-            agent.request_checks();
+            (Some(Response::NoRaftLeader), Some(_)) => {
+                for check in checks.values_mut() {
+                    check.saw_no_raft_leader(now);
+                }
+            }
+            (None, Some(agent)) => agent.request_checks(),
+            (_, None) => {}
         }
         let healths = checks
             .iter()
@@ -148,8 +158,8 @@ pub(super) async fn follow(
         report_change(&groups.warnings, warnings.collect());
         let hidden = checks.iter().filter(|(_, check)| check.is_hidden);
         report_change(&groups.hidden, hidden.map(|(id, _)| id.clone()).collect());
-        answer = tokio::select! {
-            Some(answer) = async { Some(agent.as_mut()?.answer().await) } => Some(answer),
+        response = tokio::select! {
+            Some(response) = async { Some(agent.as_mut()?.response().await) } => Some(response),
             _ = polls.tick(), if !checks.is_empty() => None,
             Ok(()) = catalog.changed() => None,
             Ok(()) = subscriptions.changed() => None,

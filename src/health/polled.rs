@@ -24,6 +24,9 @@ pub(super) struct PolledCheck {
     /// catalog. Its `warning` state then goes unnoticed. Never true for `serfHealth`, which no
     /// agent lists because it exists only in the catalog.
     pub(super) is_hidden: bool,
+    /// Whether the agent has stopped listing this check, and only the catalog can tell whether the
+    /// check was removed or is hidden from the token.
+    pub(super) needs_catalog: bool,
 }
 
 impl PolledCheck {
@@ -34,6 +37,7 @@ impl PolledCheck {
             blip_since: None,
             warning: None,
             is_hidden: false,
+            needs_catalog: false,
         }
     }
 
@@ -42,11 +46,18 @@ impl PolledCheck {
         self.tracker.interrupted(now);
     }
 
+    /// Notes that the agent may be silent only because Consul's servers have no raft leader.
+    pub(super) fn saw_no_raft_leader(&mut self, now: Timestamp) {
+        self.tracker.saw_no_raft_leader(now);
+    }
+
     /// Processes one poll of the agent. `shown` is `None` if the agent denied access to its checks.
+    /// `looked_up` is whether the catalog shows the check, if that was read for `needs_catalog`.
     pub(super) fn take(
         &mut self,
         now: Timestamp,
         shown: Option<&Shown>,
+        looked_up: Option<bool>,
         mode: CheckMode,
         listed: &Listed,
     ) {
@@ -57,19 +68,26 @@ impl PolledCheck {
         }
         let state = shown.and_then(|shown| shown.states.get(&self.id));
         let seen = state.cloned().unwrap_or(Seen::Missing);
+        let is_unlisted = mode == CheckMode::Session && state.is_none();
+        // A denial says nothing about the check, whatever the catalog shows.
+        let looked_up = shown.map_or(Some(false), |_| looked_up);
+        if let Some(shows_check) = looked_up.filter(|_| is_unlisted) {
+            self.tracker.saw_catalog(shows_check);
+        }
+        self.needs_catalog = is_unlisted && self.tracker.needs_catalog();
         if self.may_be_blip(now, &seen, listed) && now - *self.blip_since.get_or_insert(now) < BLIP
         {
             return;
         }
         self.blip_since = None;
         let in_catalog = self.own(listed).and_then(|listed| listed.seen.as_ref());
-        self.is_hidden = mode == CheckMode::Session
-            && state.is_none()
+        self.is_hidden = is_unlisted
+            && !self.needs_catalog
             && in_catalog.is_none_or(|seen| *seen == Seen::Missing)
             && self.id != evaluate::SERF_HEALTH;
         self.warning = shown.and_then(|shown| shown.warnings.get(&self.id).cloned());
         match (seen, mode) {
-            (Seen::Missing, CheckMode::Session) => self.tracker.leave_to_session(now),
+            (Seen::Missing, CheckMode::Session) => self.tracker.saw_unlisted(now),
             (seen, CheckMode::Session | CheckMode::Watch) => self.tracker.saw(now, seen),
         }
     }
@@ -88,6 +106,7 @@ impl PolledCheck {
             Verdict::NotRunYet => Health::Unknown,
             Verdict::Stale => Health::Stale,
             Verdict::Critical { output } => evaluate::critical(id, &output),
+            Verdict::Dropped if mode == CheckMode::Session => evaluate::removed(id),
             Verdict::Dropped => evaluate::missing(id),
         };
         if mode == CheckMode::Session || self.tracker.was_seen() {
@@ -138,8 +157,9 @@ mod tests {
     /// after each.
     ///
     /// Input: `p` passing, `s` critical without output, `m` missing, `r` missing after a restart,
-    /// `d` denied, `w` warning, `x` script exited with 1. Output: `+` good, `!` good with a
-    /// warning, `?` unknown or stale, `<` failing, `-` bad.
+    /// `g` missing but in the catalog, `h` missing in the catalog too, `d` denied, `w` warning, `x`
+    /// a script's warning. Output: `+` good, `!` good with a warning, `?` unknown or stale, `<`
+    /// failing, `-` bad.
     fn healths(mode: CheckMode, in_catalog: Option<Seen>, answers: &str) -> String {
         let listed = Listed {
             id: Some("db".to_owned()),
@@ -174,7 +194,9 @@ mod tests {
                 states,
                 warnings: warnings.into_iter().collect(),
             };
-            polled.take(now, (answer != 'd').then_some(&shown), mode, &listed);
+            let looked_up = "gdh".contains(answer).then_some(answer != 'h');
+            let shown = (answer != 'd').then_some(&shown);
+            polled.take(now, shown, looked_up, mode, &listed);
             match polled.health(now, mode, &listed) {
                 Health::Good if polled.harmless_warning(now).is_some() => '!',
                 Health::Good => '+',
@@ -201,7 +223,7 @@ mod tests {
         ] {
             let mut polled = PolledCheck::new(id, Timestamp::ZERO);
             assert!(!polled.is_hidden);
-            polled.take(Timestamp::ZERO, shown, mode, &Listed::default());
+            polled.take(Timestamp::ZERO, shown, None, mode, &Listed::default());
             assert_eq!(polled.is_hidden, is_hidden, "{id}");
         }
     }
@@ -210,6 +232,21 @@ mod tests {
     fn briefly_reregistering_a_consul_check_does_not_make_host_unhealthy() {
         assert_eq!(healths(CheckMode::Session, None, "pmspsssp"), "++++++-+");
         assert_eq!(healths(CheckMode::Watch, Some(Seen::Missing), "pm"), "+-");
+    }
+
+    #[test]
+    fn check_left_in_catalog_fails_unless_agent_reloads_restarts_or_denies_access() {
+        for (answers, expected) in [
+            ("pmggp", "+++-+"),
+            ("pmgpmgp", "+++++++"),
+            ("prggp", "+++?+"),
+            ("pddddg", "++++++"),
+            // The right is revoked, and granted again while the agent caches the revocation.
+            ("pmhgggp", "+++++++"),
+        ] {
+            let healths = healths(CheckMode::Session, None, answers);
+            assert_eq!(healths, expected, "{answers}");
+        }
     }
 
     #[test]

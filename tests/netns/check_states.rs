@@ -150,7 +150,7 @@ fn until_state_only(cluster: &Cluster, host: &str, command: &[&str], words: &[&s
 }
 
 fn script_warns(cluster: &mut Cluster, leader: &str, standby: &str) -> Outcome {
-    let (since, why) = (Instant::now(), format!("check '{CHECK_ID}' exits with 1"));
+    let (since, why) = (Instant::now(), format!("check '{CHECK_ID}' warns"));
     exit_with(cluster, leader, 1)?;
     cluster.wait_for_successor(since, leader, LIMIT)?;
     until_state_only(
@@ -185,12 +185,8 @@ fn script_warns(cluster: &mut Cluster, leader: &str, standby: &str) -> Outcome {
     sleep(A_WHILE);
     assert_eq!(cluster.removals(all_warn..Instant::now())?, 0);
 
-    // When the old leader recovers, the hosts may be recovering from a shared fault at different
-    // speeds. The new leader therefore waits longer than the usual 2 s, and hands over only if its
-    // own script keeps failing.
+    // When the old leader recovers, the new leader hands over, because its own script keeps failing.
     exit_with(cluster, leader, 0)?;
-    sleep(A_WHILE);
-    assert_eq!(cluster.removals(all_warn..Instant::now())?, 0);
     cluster.wait_for_successor(Instant::now(), standby, LIMIT)?;
     assert_eq!(cluster.overlap(since..Instant::now())?, Duration::ZERO);
     Ok(())

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use libtest_mimic::{Failed, Trial};
 use serde_json::{Value, json};
-use vip_lab::cluster::{Cluster, LOCAL_URL, Setup};
+use vip_lab::cluster::{CHECK_ID, Cluster, LOCAL_URL, Setup};
 use vip_lab::time::until;
 
 use crate::site_daemon;
@@ -82,7 +82,12 @@ pub(crate) fn trials() -> Vec<Trial> {
             agent_back,
         ),
     ];
-    let with_acl: [(&str, &str, Test); 3] = [
+    let with_acl: [(&str, &str, Test); 4] = [
+        (
+            "vip_moves_when_deregistered_check_stays_in_catalog",
+            READ_SERVICES,
+            left_in_catalog,
+        ),
         (
             "vip_stays_when_consul_servers_drop_node_whose_check_is_hidden_by_acl",
             "",
@@ -200,6 +205,25 @@ fn fails(cluster: &mut Cluster) -> Outcome {
 
 fn deregistered(cluster: &mut Cluster) -> Outcome {
     cluster.deregister_check(LEADER)?;
+    moves_within(cluster, KNOWN_ILL)
+}
+
+/// Deregisters a check whose own token has lost its rights. Before Consul 1.15, the agent then cannot
+/// remove the check from the catalog.
+fn left_in_catalog(cluster: &mut Cluster) -> Outcome {
+    const CHECK_TOKEN: &str = "33333333-3333-3333-3333-333333333333";
+    const ACCESSOR: &str = "44444444-4444-4444-4444-444444444444";
+    let agent = cluster.host(LEADER)?.agent();
+    let token = |policies: Value| {
+        json!({ "AccessorID": ACCESSOR, "SecretID": CHECK_TOKEN, "Policies": policies }).to_string()
+    };
+    let all_rights = json!([{ "Name": "global-management" }]);
+    agent.put("/v1/acl/token", &token(all_rights))?;
+    let check = json!({ "ID": CHECK_ID, "Name": CHECK_ID, "TTL": "24h", "Status": "passing" });
+    let register = format!("/v1/agent/check/register?token={CHECK_TOKEN}");
+    agent.put(&register, &check.to_string())?;
+    agent.put(&format!("/v1/acl/token/{ACCESSOR}"), &token(json!([])))?;
+    agent.put(&format!("/v1/agent/check/deregister/{CHECK_ID}"), "")?;
     moves_within(cluster, KNOWN_ILL)
 }
 

@@ -4,6 +4,9 @@
 //! agent has not run yet. A deregistered check looks like one that a restarted agent has not
 //! registered again yet. The cases differ only in whether the agent has restarted, which shows as a
 //! broken connection to the agent.
+//!
+//! The agent also omits a check that the ACL token may not read. For a check to which the session
+//! is bound, Consul's catalog tells the two apart; see [`CheckTracker::saw_catalog`].
 
 use alloc::string::String;
 use core::time::Duration;
@@ -37,8 +40,7 @@ pub enum Verdict {
     /// The Consul agent does not list the check, but that is not treated as a failure.
     ///
     /// Usually the agent has never listed the check. This state is also used if a check to which
-    /// the session is bound disappears from the list. The check may only be hidden from the ACL
-    /// token, and if it is really gone, Consul ends the session by itself.
+    /// the session is bound disappears from the list, unless the catalog still shows the check.
     NeverSeen,
     /// The check passes.
     Passing,
@@ -64,9 +66,24 @@ pub struct CheckTracker {
     /// The check's state, as evaluated after the agent's latest response.
     last: Verdict,
     /// When the check was last known to be fine: when it last passed or, in the state `NeverSeen`,
-    /// when the agent last responded. The state becomes stale one grace period later.
+    /// when the agent last responded. The state becomes stale one grace period later. An outage of
+    /// Consul's servers advances this time too.
     fresh_at: Timestamp,
     agent: Agent,
+    absence: Absence,
+}
+
+/// What it means if the agent does not list a check to which the session is bound.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Absence {
+    /// The check may only be hidden from the ACL token. If the check is really gone from the
+    /// catalog, Consul ends the session and refuses a new one.
+    LeftToSession,
+    /// The agent has listed the check, and the catalog has not been read since.
+    Unexplained,
+    /// The token may read the check, so the agent has removed it. The catalog still has the check,
+    /// so Consul does not end the session.
+    Removed,
 }
 
 /// Whether the connection to the Consul agent has broken since the check last passed, which
@@ -85,6 +102,7 @@ impl CheckTracker {
             last: Verdict::NeverSeen,
             fresh_at: now,
             agent: Agent::Running,
+            absence: Absence::LeftToSession,
         }
     }
 
@@ -92,6 +110,9 @@ impl CheckTracker {
     pub fn saw(&mut self, now: Timestamp, seen: Seen) {
         if matches!(self.agent, Agent::Interrupted) {
             self.agent = Agent::ReachableSince(now);
+        }
+        if seen != Seen::Missing {
+            self.absence = Absence::Unexplained;
         }
         let is_starting = matches!(self.agent, Agent::ReachableSince(back) if now - back < GRACE);
         self.last = match seen {
@@ -111,13 +132,44 @@ impl CheckTracker {
         };
     }
 
-    /// Records that the agent's response does not list a check to which the session is bound.
-    ///
-    /// The check may be gone, or only hidden from the ACL token, so it is not treated as failed. If
-    /// it is really gone, Consul ends the session and refuses a new one.
-    pub fn leave_to_session(&mut self, now: Timestamp) {
-        self.last = Verdict::NeverSeen;
+    /// Records that the agent's response does not list a check to which the session is bound. That
+    /// is a failure only if [`saw_catalog`](Self::saw_catalog) has shown the check to be removed.
+    pub fn saw_unlisted(&mut self, now: Timestamp) {
+        self.last = match self.absence {
+            Absence::Removed => Verdict::Dropped,
+            Absence::LeftToSession | Absence::Unexplained => Verdict::NeverSeen,
+        };
         self.saw(now, Seen::Missing);
+    }
+
+    /// Records whether the catalog shows a check that the agent no longer lists. The catalog must
+    /// have been read after the check has disappeared from the agent's list.
+    ///
+    /// An agent caches a token's rights for 30 s, while the servers apply a change at once. So if a
+    /// revoked right hides the check on the agent, it hides the check in the catalog too. After a
+    /// grant, however, only the catalog shows the check for a while. A check that has been hidden
+    /// is therefore left to the session until the agent lists it again.
+    pub fn saw_catalog(&mut self, shows_check: bool) {
+        self.absence = match shows_check && self.needs_catalog() {
+            true => Absence::Removed,
+            false => Absence::LeftToSession,
+        };
+    }
+
+    /// Returns whether the catalog should be read if the agent does not list the check.
+    pub fn needs_catalog(&self) -> bool {
+        self.absence != Absence::LeftToSession
+    }
+
+    /// Records that the agent is alive, and reports that Consul's servers have no raft leader.
+    ///
+    /// An agent does not list its checks while it tries to report changes to the servers, which can
+    /// take over 30 s without a raft leader. The grace period therefore starts again, unless it has
+    /// already ended.
+    pub fn saw_no_raft_leader(&mut self, now: Timestamp) {
+        if now - self.fresh_at < GRACE {
+            self.fresh_at = now;
+        }
     }
 
     /// Records that a connection to the agent was refused or broke. The agent may have restarted,
@@ -148,8 +200,9 @@ mod tests {
 
     /// Feeds one event every four seconds, and returns the first letter of each resulting verdict,
     /// with `?` for "not run yet". The events are `p` passing, `c` critical, `s` critical without
-    /// output, `m` missing, `i` connection interrupted, `l` `leave_to_session`, and `.` no
-    /// response.
+    /// output, `m` missing, `i` connection interrupted, `o` no raft leader, and `.` no response.
+    /// `l` is a missing check to which the session is bound; with `C` the catalog shows that check,
+    /// and with `H` it does not.
     fn verdicts(events: &str) -> String {
         let mut now = Timestamp::ZERO;
         let mut tracker = CheckTracker::new(now);
@@ -163,7 +216,12 @@ mod tests {
                 'c' => tracker.saw(now, critical("refused")),
                 's' => tracker.saw(now, critical("")),
                 'm' => tracker.saw(now, Seen::Missing),
-                'l' => tracker.leave_to_session(now),
+                'l' => tracker.saw_unlisted(now),
+                'C' | 'H' => {
+                    tracker.saw_catalog(event == 'C');
+                    tracker.saw_unlisted(now);
+                }
+                'o' => tracker.saw_no_raft_leader(now),
                 'i' => tracker.interrupted(now),
                 _ => {}
             }
@@ -199,6 +257,27 @@ mod tests {
         assert_eq!(verdicts("plllllc"), "PNNNNNC");
         assert_eq!(verdicts("cl"), "CN");
         assert_eq!(verdicts("pilsp"), "PPN?P");
+    }
+
+    #[test]
+    fn unlisted_check_counts_as_removed_while_catalog_shows_it() {
+        assert_eq!(verdicts("plClp"), "PNDDP");
+        assert_eq!(verdicts("plCH"), "PNDN");
+        assert_eq!(verdicts("piCClCC"), "PP??SSD");
+    }
+
+    /// After a grant, the catalog shows the check up to 30 s before the agent does.
+    #[test]
+    fn catalog_does_not_prove_removal_of_check_that_was_hidden() {
+        assert_eq!(verdicts("lCCp"), "NNNP");
+        assert_eq!(verdicts("pHCCp"), "PNNNP");
+    }
+
+    #[test]
+    fn silence_of_agent_counts_from_return_of_raft_leader() {
+        assert_eq!(verdicts("p.oooooo....p"), "PPPPPPPPPPPSP");
+        assert_eq!(verdicts("p....oo"), "PPPPSSS");
+        assert_eq!(verdicts("cooo"), "CCCC");
     }
 
     #[test]

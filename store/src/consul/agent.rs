@@ -89,6 +89,24 @@ impl Client {
         Ok((checks.into_values().map(Check::from).collect(), scripts))
     }
 
+    /// Returns the IDs of the checks of `node` that the catalog shows to the token. The raft leader
+    /// answers, so the result reflects the token's current rights.
+    pub(super) async fn catalog_check_ids(
+        &self,
+        node: &str,
+        timeout: Duration,
+    ) -> Result<BTreeSet<String>, Failure> {
+        let activity = format!("list the checks of node '{node}'");
+        let mut request =
+            Request::get(Operation::ReadChecks, "health/node", activity).segment(node);
+        request.extra_bytes = CAPACITY_FOR_CHECKS;
+        // A slow response must not make other requests switch to another endpoint.
+        request.waits = true;
+        let reply = self.send(&request, Deadline::within(timeout)).await?;
+        let checks: Vec<WireCheck> = reply.json()?;
+        Ok(checks.into_iter().map(|check| check.check_id).collect())
+    }
+
     /// Waits until a check of `node` has changed since `index`, but no longer than `wait` and only
     /// as long as `timeout` allows. Then returns the checks. With index 0 it returns at once. Any
     /// server may answer, even one that lags behind.

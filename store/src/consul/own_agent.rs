@@ -4,8 +4,12 @@
 //! The host's own agent is taken to be the one at the first endpoint, in configuration order, that
 //! has ever responded. Later endpoints are queried only while that one fails. Their responses are
 //! used only if they name the same node, because other nodes have checks with the same IDs.
+//!
+//! Two more requests explain what the list of checks leaves open. If the list is overdue, the agent
+//! is asked whether the servers have a raft leader. If a check has disappeared from the list, it is
+//! looked up in the catalog.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::future;
 use std::time::Duration;
 
@@ -13,6 +17,7 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tracing::debug;
 use vip_core::election::call::{Failure, FailureKind};
+use vip_core::election::check::POLL_INTERVAL;
 
 use crate::admin::Check;
 use crate::consul::agent::Scripts;
@@ -25,11 +30,22 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 type Reply = Result<(Vec<Check>, Scripts), Failure>;
 
 /// A response from this host's own Consul agent.
+pub enum Response {
+    /// The agent has listed its checks, or refused to.
+    Checks(Answer),
+    /// The list of checks is overdue, and the agent reports that the servers have no raft leader.
+    NoRaftLeader,
+}
+
+/// The agent's response to a request for its checks.
 pub struct Answer {
     /// The agent's health checks; `None` if the agent has refused the request.
     pub shown: Option<Vec<Check>>,
     /// Whether the agent may have restarted since its previous answer.
     pub was_interrupted: bool,
+    /// For each check passed to [`OwnAgent::request_catalog`], whether the catalog showed it before
+    /// the agent was asked for this list. Empty if no such result is new.
+    pub in_catalog: BTreeMap<String, bool>,
 }
 
 /// Polls this host's own Consul agent for its checks, with at most one request in flight for each
@@ -44,6 +60,18 @@ pub struct OwnAgent {
     last_sent_at: Instant,
     /// The script checks in the last accepted response.
     scripts: Scripts,
+    /// The request for the raft leader that is in flight, if any. It yields whether the agent has
+    /// reported that there is none.
+    leader_request: JoinSet<bool>,
+    /// The read of the catalog that is in flight, if any. It yields `None` if it fails.
+    catalog_request: JoinSet<Option<CatalogRead>>,
+    /// The finished read of the catalog that no `Answer` has passed on yet.
+    catalog: Option<CatalogRead>,
+}
+
+struct CatalogRead {
+    finished_at: Instant,
+    in_catalog: BTreeMap<String, bool>,
 }
 
 #[derive(Default)]
@@ -65,12 +93,16 @@ impl OwnAgent {
             node: None,
             last_sent_at: Instant::now(),
             scripts: Scripts::new(),
+            leader_request: JoinSet::new(),
+            catalog_request: JoinSet::new(),
+            catalog: None,
         }
     }
 
     /// Sends a request for the agent's checks, unless one is still in flight. Later endpoints are
     /// queried only while earlier ones fail.
     pub fn request_checks(&mut self) {
+        self.request_raft_leader();
         for client in self.client.clients_per_endpoint() {
             let endpoint = entry(&mut self.endpoints, &client);
             if endpoint.in_flight_since.is_none() {
@@ -86,18 +118,56 @@ impl OwnAgent {
         }
     }
 
-    /// Waits for the next answer. Cancel safe.
-    pub async fn answer(&mut self) -> Answer {
-        while let Some(Ok((client, result))) = self.requests.join_next().await {
-            let in_flight_since = entry(&mut self.endpoints, &client).in_flight_since.take();
-            let answer = self.accept(&client, result);
-            entry(&mut self.endpoints, &client).fails = answer.is_none();
-            if let (Some(answer), Some(in_flight_since)) = (answer, in_flight_since) {
-                self.last_sent_at = in_flight_since;
-                return answer;
+    /// Looks up the checks `ids` in the catalog, unless an earlier lookup is still pending. The
+    /// result arrives with a later [`Answer`].
+    pub fn request_catalog(&mut self, ids: BTreeSet<String>) {
+        let is_pending = !self.catalog_request.is_empty() || self.catalog.is_some();
+        let Some(node) = self.node.clone().filter(|_| !is_pending && !ids.is_empty()) else {
+            return;
+        };
+        let client = self.client.clone();
+        self.catalog_request.spawn(async move {
+            let shown = client.catalog_check_ids(&node, TIMEOUT).await;
+            let log =
+                |failure: &Failure| debug!(error = failure.message, "cannot read the catalog");
+            let shown = shown.inspect_err(log).ok()?;
+            let in_catalog = ids.into_iter().map(|id| (id.clone(), shown.contains(&id)));
+            Some(CatalogRead {
+                finished_at: Instant::now(),
+                in_catalog: in_catalog.collect(),
+            })
+        });
+    }
+
+    /// Waits for the next response. Cancel safe.
+    pub async fn response(&mut self) -> Response {
+        loop {
+            let response = tokio::select! {
+                Some(Ok((client, result))) = self.requests.join_next() => {
+                    self.complete(&client, result).map(Response::Checks)
+                }
+                Some(Ok(lacks_leader)) = self.leader_request.join_next() => {
+                    lacks_leader.then_some(Response::NoRaftLeader)
+                }
+                else => future::pending().await,
+            };
+            if let Some(response) = response {
+                return response;
             }
         }
-        future::pending().await
+    }
+
+    /// Records the end of a request for the agent's checks, and returns its answer if it is usable.
+    fn complete(&mut self, client: &Client, result: Reply) -> Option<Answer> {
+        let sent_at = entry(&mut self.endpoints, client).in_flight_since.take();
+        let answer = self.accept(client, result);
+        entry(&mut self.endpoints, client).fails = answer.is_none();
+        let (answer, sent_at) = answer.zip(sent_at)?;
+        self.last_sent_at = sent_at;
+        Some(Answer {
+            in_catalog: self.take_catalog(sent_at),
+            ..answer
+        })
     }
 
     /// Converts a request's result into an `Answer`; `None` if there was no response, or it came
@@ -114,8 +184,7 @@ impl OwnAgent {
             }
         };
         entry(&mut self.endpoints, client).has_answered = true;
-        let mut clients = self.client.clients_per_endpoint().into_iter();
-        let own = clients.find(|client| entry(&mut self.endpoints, client).has_answered)?;
+        let own = self.own_client()?;
         let any_check = shown.as_ref().and_then(|shown| shown.first());
         let node = any_check.map(|check| check.node.clone());
         if own.label() == client.label() {
@@ -131,7 +200,37 @@ impl OwnAgent {
         Some(Answer {
             shown,
             was_interrupted: interrupted_at.is_some_and(|at| at >= self.last_sent_at),
+            in_catalog: BTreeMap::new(),
         })
+    }
+
+    /// Returns the client for the first endpoint that has ever responded.
+    fn own_client(&mut self) -> Option<Client> {
+        let mut clients = self.client.clients_per_endpoint().into_iter();
+        clients.find(|client| entry(&mut self.endpoints, client).has_answered)
+    }
+
+    /// Asks the agent for the raft leader, if its list of checks is overdue. An agent that is busy
+    /// reporting to the servers still answers this request, but a dead or frozen one does not.
+    fn request_raft_leader(&mut self) {
+        let Some(own) = self.own_client() else { return };
+        let since = entry(&mut self.endpoints, &own).in_flight_since;
+        let is_overdue = since.is_some_and(|since| since.elapsed() >= POLL_INTERVAL);
+        if is_overdue && self.leader_request.is_empty() {
+            self.leader_request
+                .spawn(async move { matches!(own.raft_leader(TIMEOUT).await, Ok(None)) });
+        }
+    }
+
+    /// Takes the result of a catalog read that has finished before `sent_at`, when the agent was
+    /// asked for its checks. An earlier list could be filtered by rights that the agent was unable
+    /// to resolve, during an outage that has ended in time for the catalog read.
+    fn take_catalog(&mut self, sent_at: Instant) -> BTreeMap<String, bool> {
+        if let Some(Ok(read)) = self.catalog_request.try_join_next() {
+            self.catalog = read;
+        }
+        let read = self.catalog.take_if(|read| read.finished_at <= sent_at);
+        read.map(|read| read.in_catalog).unwrap_or_default()
     }
 
     /// Returns the agent's script checks (health checks that run a command), as of its last

@@ -1,6 +1,7 @@
 //! Tests reading a health check directly from the Consul agent, while Consul's catalog always shows
 //! the check as passing.
 
+use vip_core::election::check::GRACE;
 use vip_store::access::{Access, Endpoint};
 
 use super::*;
@@ -68,4 +69,26 @@ async fn fallback_endpoint_is_used_only_for_same_consul_node() {
     assert_eq!(*host.health.borrow(), Health::Bad(CRITICAL.into()));
     show(&other, "n", "passing");
     host.is_good().await;
+}
+
+#[tokio::test]
+async fn silent_agent_makes_health_stale_only_while_servers_have_a_leader() {
+    let health_after_silence = async |raft_leader| {
+        let agent = Server::busy_agent(raft_leader);
+        show(&agent, "n", "passing");
+        let mut host = Host::start(None, Some("web"), &agent);
+        host.is_good().await;
+        agent.show(server::BUSY, "");
+        let changed = host.health.wait_for(|health| *health != Health::Good);
+        let _ = tokio::time::timeout(GRACE + Duration::from_secs(3), changed).await;
+        let health = host.health.borrow().clone();
+        show(&agent, "n", "critical");
+        host.is_bad(CRITICAL).await;
+        health
+    };
+    let healths = tokio::join!(
+        health_after_silence(""),
+        health_after_silence("10.0.0.1:8300")
+    );
+    assert_eq!(healths, (Health::Good, Health::Stale));
 }

@@ -15,6 +15,9 @@ use crate::http::{self, Answer, response};
 /// The status that makes [`Server::agent`] close the connection instead of answering.
 pub(super) const BREAK: u16 = 0;
 
+/// The status that makes [`Server::busy_agent`] hold requests for its checks.
+pub(super) const BUSY: u16 = 1;
+
 /// The response that the server currently gives. `index` is the `X-Consul-Index` for blocking
 /// queries.
 #[derive(Clone)]
@@ -25,6 +28,14 @@ pub(super) struct Page {
 }
 
 impl Page {
+    const fn ok(body: String) -> Self {
+        Self {
+            status: 200,
+            body,
+            index: 1,
+        }
+    }
+
     fn answer(&self) -> Answer {
         let index = format!("X-Consul-Index: {}", self.index);
         Answer::Text(response(self.status, &[&index, "Location: /"], &self.body))
@@ -82,15 +93,23 @@ impl Server {
                 tokio::time::sleep(delay).await;
                 return Some(page.borrow().clone()).filter(|page| page.status != BREAK);
             }
-            if path.contains("index=1") {
-                return std::future::pending().await;
+            Some(catalog(&path).await)
+        })
+    }
+
+    /// Starts a mock Consul agent like [`agent`](Self::agent). While the status is [`BUSY`], it holds
+    /// requests for its checks, as an agent does while it tries to report to servers that have no
+    /// leader. It answers a request for the raft leader with `leader`.
+    pub(super) fn busy_agent(leader: &'static str) -> Self {
+        Self::start(move |path, mut page| async move {
+            if path.starts_with("/v1/agent/checks") {
+                let free = page.wait_for(|page| page.status != BUSY).await;
+                return Some(free.ok()?.clone());
             }
-            let checks = ["serfHealth", "web"].map(|id| check(id, "", "passing", ""));
-            Some(Page {
-                status: 200,
-                body: format!("[{}]", checks.join(",")),
-                index: 1,
-            })
+            if path.starts_with("/v1/status/leader") {
+                return Some(Page::ok(format!("{leader:?}")));
+            }
+            Some(catalog(&path).await)
         })
     }
 
@@ -156,6 +175,15 @@ impl Server {
         let url = self.server.url();
         Client::new(&Access::plain(vec![Endpoint::Http(url.parse().unwrap())])).unwrap()
     }
+}
+
+/// Answers a request for a catalog in which the check `web` always passes.
+async fn catalog(path: &str) -> Page {
+    if path.contains("index=1") {
+        return std::future::pending().await;
+    }
+    let checks = ["serfHealth", "web"].map(|id| check(id, "", "passing", ""));
+    Page::ok(format!("[{}]", checks.join(",")))
 }
 
 /// Returns the JSON of a Consul health check on the node `n`.

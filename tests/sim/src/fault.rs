@@ -51,6 +51,9 @@ pub enum Symptom {
     Silent,
     /// The check was deregistered together with its service.
     Deregistered,
+    /// The check was deregistered, but the agent may not remove it from the catalog, where it stays
+    /// passing.
+    LeftInCatalog,
     /// The check's script exits with 1, so the check is in the warning state, which ends no
     /// session.
     Warning,

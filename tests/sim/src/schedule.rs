@@ -107,6 +107,9 @@ pub struct Surroundings {
     /// The interval of the `prefer` check, if it runs seldom and all of its failures are shared by
     /// all hosts.
     pub slow_check: Option<Duration>,
+    /// Whether Consul's agents list no checks while there is no raft leader, and for some seconds
+    /// afterwards. From Consul 1.15.4 on, that happens if several checks change during an outage.
+    pub has_busy_agents: bool,
 }
 
 /// The configuration of one host.

@@ -7,9 +7,7 @@ use std::time::Duration;
 
 use fastrand::Rng;
 
-use super::{
-    CALM, HostPlan, Schedule, Surroundings, Timed, millis, plan, shipped, spread,
-};
+use super::{CALM, HostPlan, Schedule, Surroundings, Timed, millis, plan, shipped, spread};
 use crate::fault::{Fault, Record, Target, Ways};
 
 /// Returns whether the single-group schedule of this seed runs a scenario of the manual.

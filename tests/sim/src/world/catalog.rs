@@ -79,7 +79,9 @@ impl World<'_> {
             Some(leader) => {
                 let command = match self.hosts[node].check.symptom(self.now) {
                     // Sessions treat a check in the warning state as passing.
-                    None | Some(Symptom::Warning) => set_check(node, CHECK, Health::Passing),
+                    None | Some(Symptom::Warning | Symptom::LeftInCatalog) => {
+                        set_check(node, CHECK, Health::Passing)
+                    }
                     Some(Symptom::Loud | Symptom::Silent) => {
                         set_check(node, CHECK, Health::Critical)
                     }

@@ -7,6 +7,8 @@ use vip_core::election::health::Health;
 
 use super::{Event, World};
 use crate::fault::Symptom;
+use crate::raft::SERVERS;
+use crate::request::CHECK;
 use crate::trace::Who;
 
 /// The time between two runs of the health check. After a restart, the agent first runs it at a
@@ -16,6 +18,9 @@ pub(super) const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// For how long after an agent restart a critical or missing check may just mean that it has not
 /// run yet.
 const GRACE: Duration = Duration::from_secs(16);
+
+/// How long a busy agent's last pause between two reports can outlast an outage, in milliseconds.
+const LONGEST_PAUSE: u64 = 14_000;
 
 #[derive(Debug, Default)]
 pub(super) struct Check {
@@ -27,13 +32,15 @@ pub(super) struct Check {
     interrupted: Option<Duration>,
     /// When the agent was restarted, unless the check was seen passing since.
     restarted: Option<Duration>,
+    /// Until when the agent lists no checks, because it is trying to report to the servers.
+    busy_until: Duration,
 }
 
 impl Check {
     /// Returns how the agent reports the failing check, or `None` if the check passes.
     pub(super) fn symptom(&self, now: Duration) -> Option<Symptom> {
         match self.symptoms.last() {
-            Some(Symptom::Deregistered) => Some(Symptom::Deregistered),
+            Some(gone @ (Symptom::Deregistered | Symptom::LeftInCatalog)) => Some(*gone),
             _ if now < self.first_run => Some(Symptom::Silent),
             symptom => symptom.copied(),
         }
@@ -46,16 +53,16 @@ impl Check {
 
     /// Returns whether the agent lists the check as failing, and no restart explains that.
     pub(super) fn shows_illness(&self, now: Duration) -> bool {
-        match self.symptom(now) {
+        match self.symptom(now).filter(|_| now >= self.busy_until) {
             Some(Symptom::Loud) => true,
             Some(Symptom::Silent) => self.restarted.is_none_or(|at| now > at + GRACE),
-            Some(Symptom::Deregistered | Symptom::Warning) | None => false,
+            Some(Symptom::Deregistered | Symptom::LeftInCatalog | Symptom::Warning) | None => false,
         }
     }
 
     /// Returns whether the check is deregistered, and no restart of the agent explains that.
     pub(super) fn is_removed(&self, now: Duration) -> bool {
-        self.symptom(now) == Some(Symptom::Deregistered)
+        seen(self.symptom(now)) == Seen::Missing
             && self.interrupted.is_none_or(|at| now >= at + GRACE)
     }
 }
@@ -116,6 +123,11 @@ impl World<'_> {
             return;
         }
         let (answers, is_refused) = (self.agent_answers(host), self.nodes[host].down > 0);
+        let (lacks_raft_leader, in_catalog) = (self.lacks_raft_leader(host), self.in_catalog(host));
+        if lacks_raft_leader && self.schedule.surroundings.has_busy_agents {
+            let pause = POLL_INTERVAL.max(self.millis(0, LONGEST_PAUSE));
+            self.hosts[host].check.busy_until = self.now + pause;
+        }
         let host_state = &mut self.hosts[host];
         let Some(process) = &mut host_state.process else {
             return;
@@ -128,6 +140,11 @@ impl World<'_> {
         if is_refused {
             judge.interrupted(now);
             host_state.check.interrupted = Some(self.now);
+        } else if answers && self.now < host_state.check.busy_until {
+            self.tally.saw("polls of a busy agent");
+            if lacks_raft_leader {
+                judge.saw_no_raft_leader(now);
+            }
         } else if answers {
             let symptom = host_state.check.symptom(self.now);
             process.has_warning = symptom == Some(Symptom::Warning);
@@ -135,7 +152,12 @@ impl World<'_> {
                 host_state.check.restarted = None;
             }
             match seen(symptom) {
-                Seen::Missing => judge.leave_to_session(now),
+                Seen::Missing => {
+                    if let Some(shows_check) = in_catalog {
+                        judge.saw_catalog(shows_check);
+                    }
+                    judge.saw_unlisted(now);
+                }
                 seen @ (Seen::Passing | Seen::Critical { .. }) => judge.saw(now, seen),
             }
         }
@@ -156,6 +178,22 @@ impl World<'_> {
             process.checked = health;
             self.probe(host);
         }
+    }
+
+    /// Returns whether a server tells the host's agent that there is no raft leader.
+    fn lacks_raft_leader(&self, host: usize) -> bool {
+        let has_leader = self
+            .cluster
+            .leader
+            .is_some_and(|leader| self.quorum(leader));
+        let responds = |server| self.serves(server) && self.network.joined(host, server);
+        !has_leader && (0..SERVERS).any(responds)
+    }
+
+    /// Returns whether the catalog has the host's check; `None` if its daemon cannot read that.
+    fn in_catalog(&self, host: usize) -> Option<bool> {
+        let leader = self.cluster.leader.filter(|_| self.reaches_store(host))?;
+        Some(self.check_at(leader, host, CHECK).is_some())
     }
 
     /// Breaks the connection over which a daemon queries its agent about the health check.
@@ -180,6 +218,6 @@ fn seen(symptom: Option<Symptom>) -> Seen {
         None | Some(Symptom::Warning) => Seen::Passing,
         Some(Symptom::Loud) => critical("refused"),
         Some(Symptom::Silent) => critical(""),
-        Some(Symptom::Deregistered) => Seen::Missing,
+        Some(Symptom::Deregistered | Symptom::LeftInCatalog) => Seen::Missing,
     }
 }

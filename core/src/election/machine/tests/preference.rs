@@ -111,3 +111,21 @@ fn check_failing_slightly_later_on_standby_does_not_move_vip() {
     confirmed_for(&mut bench, 3_000);
     assert!(bench.leads());
 }
+
+#[test]
+fn past_outage_does_not_delay_handover_if_check_interval_is_unknown() {
+    let mut bench = Bench::leading(options(), with_peer(-DEMOTION));
+    let previous = candidate("web2", -DEMOTION);
+    let group = &mut bench.machine.core.group;
+    group.record_leader_health(&previous.session, "web1");
+    let failing = Candidate {
+        priority: -DEMOTION,
+        ..ours()
+    };
+    bench.answer_group(20, vec![failing, previous], None);
+    confirmed_for(&mut bench, 500);
+    bench.answer_group(21, with_peer(0), None);
+    fail(&mut bench);
+    confirmed_for(&mut bench, 2_500);
+    assert!(!bench.leads());
+}

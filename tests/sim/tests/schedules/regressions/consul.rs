@@ -10,6 +10,7 @@ use vip_sim::tally::Tally;
 use super::{PLAYS, assert_stays_right, host, ms, schedule};
 
 mod checker;
+mod checks;
 mod excused;
 mod locks;
 mod peers;
