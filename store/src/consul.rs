@@ -35,6 +35,7 @@ pub mod rule;
 mod watches;
 #[cfg(test)]
 mod tests {
+    mod filtered;
     pub(super) mod scripted;
 }
 mod servers;
