@@ -34,7 +34,7 @@ pub(crate) fn trials() -> Vec<Trial> {
         setup.run(moves_once).map_err(Failed::from)
     };
     let by_default = || {
-        let program = site_daemon().args(&ARGUMENTS[1..]);
+        let program = site_daemon().args(ARGUMENTS[1..].iter().copied());
         let setup = Setup::new().daemon(program);
         setup.run(moves_if_lost).map_err(Failed::from)
     };
