@@ -346,16 +346,6 @@ pub(crate) fn load_without_secrets(
     load_up_to(MAX_GROUPS, Mode::WithoutSecrets, flags, sources)
 }
 
-/// Loads the configuration of a daemon that is already running. Unlike [`load`], this tolerates
-/// empty and repeated health options.
-///
-/// Version 0.8 accepts such options, so a 0.8 daemon may still be running with them after the
-/// binary has been upgraded. Operators must be able to inspect and drain that daemon with the new
-/// binary.
-pub(crate) fn load_active(flags: &Flags, sources: &Sources<'_>) -> Result<Config, Problems> {
-    load_up_to(MAX_GROUPS, Mode::Active, flags, sources)
-}
-
 impl Config {
     /// Returns whether the Consul token comes from the `consul-token` key of a config file, which
     /// means that it was issued for vip-manager.

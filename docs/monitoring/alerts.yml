@@ -9,8 +9,7 @@
 # Load both rule groups. For a daemon that runs with --metrics=summary, most rules of the first
 # group never fire, and the second group replaces them.
 #
-# The annotations take the store's name (Consul or etcd) from vip_elector_store_info, which version
-# 0.8 does not export.
+# The annotations take the store's name (Consul or etcd) from vip_elector_store_info.
 #
 # `cargo test --test netns -- promtool` tests these rules against the cases in alerts.test.yml.
 groups:

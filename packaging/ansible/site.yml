@@ -181,14 +181,10 @@
       throttle: 1
       when: not (ansible_check_mode and package is changed)
 
-    # The package leaves a daemon older than 0.8 running, and the tasks below might restart it.
-    # vip-elector-renew of 0.8.0 does not know the flag and exits with 64, which is accepted so that
-    # the play can upgrade a site to 0.8.0.
-    - name: Refuse running daemons that are older than 0.8
+    # The package leaves a daemon older than 0.9 running, and the tasks below might restart it.
+    - name: Refuse running daemons that are older than 0.9
       ansible.builtin.command: vip-elector-renew --check-version
-      register: versions
       changed_when: false
-      failed_when: versions.rc not in [0, 64]
 
     - name: Prepare the joins
       when: names | length > 0 and joiners | length > 0
@@ -342,8 +338,8 @@
               case $said in *'needs a restart'*) systemctl restart "$unit" ;; *) fail "$said" ;; esac
             fi
             # Fail early on this warning, because the role of the host changes only after several
-            # attempts. The first pattern is the wording of 0.8.
-            case $said in *'cannot lead until'* | *'cannot become the leader until'*) fail "$1: $said" ;; esac
+            # attempts.
+            case $said in *'cannot become the leader until'*) fail "$1: $said" ;; esac
             await takes_part "$1" "with the new $1.yml, this host cannot become the leader"
           }
 

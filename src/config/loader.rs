@@ -18,12 +18,11 @@ use super::{
     ignored_checks, peers, private_etcd, probe, relations, store,
 };
 
-/// Selects between [`super::load`], [`super::load_without_secrets`] and [`super::load_active`].
+/// Selects between [`super::load`] and [`super::load_without_secrets`].
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Mode {
     Strict,
     WithoutSecrets,
-    Active,
 }
 
 /// Loads the configuration. It is an error if it has more than `max_groups` groups.
@@ -60,7 +59,7 @@ pub(super) fn load_up_to(
         false => store::resolve(&mut reader),
     }
     let config = assemble(&mut reader);
-    conclude(config, mode, reader.findings)
+    conclude(config, reader.findings)
 }
 
 /// Resolves all options into a `Config`. `None` implies that a problem was reported, but `Some`
@@ -143,19 +142,7 @@ fn assemble(reader: &mut Reader<'_>) -> Option<Config> {
 }
 
 /// Returns the configuration with its warnings, or else all problems.
-fn conclude(
-    config: Option<Config>,
-    mode: Mode,
-    mut findings: Findings,
-) -> Result<Config, Problems> {
-    if mode == Mode::Active {
-        findings.problems.retain(|problem| {
-            !matches!(
-                problem.kind,
-                Fault::EmptyCheck { .. } | Fault::RepeatedCheck { .. }
-            )
-        });
-    }
+fn conclude(config: Option<Config>, findings: Findings) -> Result<Config, Problems> {
     let Findings { problems, warnings } = findings.without_repetitions();
     match config {
         Some(config) if problems.is_empty() => Ok(Config { warnings, ..config }),

@@ -16,9 +16,7 @@ use tracing::warn;
 use super::reload::ReloadRequest;
 use crate::config::Texts;
 use crate::runtime::RuntimeDirectory;
-use crate::runtime::control::{
-    self, ControlPath, DONE, FILES, RELOAD, RELOAD_AND_WARN, RELOAD_FORCED,
-};
+use crate::runtime::control::{self, ControlPath, DONE, FILES, RELOAD_AND_WARN, RELOAD_FORCED};
 use crate::runtime::disk::Disk;
 
 /// The maximum number of concurrent connections. Further clients wait in the listen backlog.
@@ -96,7 +94,7 @@ async fn answer(
     let mut reader = BufReader::new((&mut stream).take(MAX_REQUEST));
     timeout(IO_TIMEOUT, reader.read_line(&mut request)).await??;
     match request.as_str() {
-        RELOAD | RELOAD_AND_WARN | RELOAD_FORCED => {
+        RELOAD_AND_WARN | RELOAD_FORCED => {
             let (reply_tx, reply_rx) = oneshot::channel();
             let is_forced = request == RELOAD_FORCED;
             reloads
@@ -107,7 +105,6 @@ async fn answer(
                 .await
                 .map_err(io::Error::other)?;
             let answer = match reply_rx.await.map_err(io::Error::other)? {
-                Ok(_) if request == RELOAD => String::new(),
                 Ok(warnings) => format!("{DONE}{}", warnings.join("\n")),
                 Err(why) => why.join("\n"),
             };

@@ -17,7 +17,7 @@ use vip_core::follow::{Event, Requester};
 
 use super::cluster::{Cluster, Member, peer_id};
 use super::source::Source;
-use super::wire::{self, Codec, Datagram, Kind};
+use super::wire::{Codec, Datagram, Kind};
 use crate::clients::Clients;
 use crate::peers::socket::{Listeners, PeerSocket};
 use crate::peers::wire::{Key, list, uuid};
@@ -76,7 +76,7 @@ impl Peers {
             codec: codec(addresses, source),
             has_secret: source.secret().is_some(),
             lock_delay: source.settings().params.lock_delay,
-            hello: wire::hello_of(random),
+            hello: random,
             peer_states: BTreeMap::new(),
             clients,
         }

@@ -76,15 +76,6 @@ pub(crate) fn id_of(mut addresses: Vec<IpAddr>) -> GroupId {
     group_id(&texts.join(" "))
 }
 
-/// Returns the ID that this process puts in its `Hello` datagrams: `random` with its low 32 bits
-/// set.
-///
-/// Those bits are a marker. A daemon of version 0.8 checks for it to tell a peer that sends
-/// heartbeats from an older one, whose ID is entirely random.
-pub(super) fn hello_of(random: u128) -> u128 {
-    random | u128::from(u32::MAX)
-}
-
 impl Codec {
     pub(super) fn new(addresses: GroupId, secret: &[u8]) -> Self {
         let key = hmac::Key::new(hmac::HMAC_SHA256, secret);
@@ -266,14 +257,10 @@ mod tests {
 
     #[test]
     fn datagrams_of_previous_release_are_read_and_written_byte_for_byte() {
-        for samples in [
-            include_str!("../../tests/released/d600da71/follower-datagrams.json"),
-            include_str!("../../tests/released/0.9.0/follower-datagrams.json"),
-        ] {
-            let samples: serde_json::Value = samples.parse().unwrap();
-            for (name, sample) in samples.as_object().unwrap() {
-                assert_released(name, sample);
-            }
+        let samples = include_str!("../../tests/released/3cdee8f6/follower-datagrams.json");
+        let samples: serde_json::Value = samples.parse().unwrap();
+        for (name, sample) in samples.as_object().unwrap() {
+            assert_released(name, sample);
         }
     }
 

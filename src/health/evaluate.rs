@@ -194,7 +194,7 @@ pub(super) fn critical(id: &str, output: &str) -> Health {
 }
 
 /// The prefix of every health message about a Consul check. Do not change it: daemons of version
-/// 0.8 write and parse the same prefix.
+/// 0.9 write and parse the same prefix.
 const CHECK_PREFIX: &str = "check '";
 
 /// Formats a reason that is about the check with this ID.

@@ -198,7 +198,7 @@ impl<S: Admin> Operator<'_, S> {
     ///
     /// The caller has tried to write one store key that drains the host in all groups, and
     /// `has_host_key` says whether that worked. If it did not, or if the daemon does not react
-    /// soon, as an older version would not, this writes one drain key per group.
+    /// soon, as when its token may not read that key, this writes one drain key per group.
     ///
     /// `views` is each group's state before the drain, and `all` tracks each group's leader change,
     /// in the same order. Returns the items of `all` for the groups that `host` has not been seen
@@ -218,9 +218,10 @@ impl<S: Admin> Operator<'_, S> {
                 false => unable.push(succession),
             }
         }
-        // A single store key can drain a host in all groups, but older daemons ignore it. To see
-        // whether this daemon obeys it, wait for the host to withdraw as leader or candidate. If it
-        // is neither in any group, we cannot tell, so write one key per group right away.
+        // A single store key can drain a host in all groups, but the daemon's token may not be
+        // allowed to read that key. To see whether the daemon obeys it, wait for the host to
+        // withdraw as leader or candidate. If the host is neither in any group, we cannot tell, so
+        // write one key per group right away.
         if has_host_key && !left.is_empty() {
             left = self
                 .settle(HOST_DRAIN_TIMEOUT, left, |one, now| {

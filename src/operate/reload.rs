@@ -115,15 +115,8 @@ fn by_request(control: &Control, is_forced: bool) -> Result<String, Error> {
             true => format!("did not respond within {} s", RELOAD_TIMEOUT.as_secs()),
             false => format!("did not respond ({error})"),
         };
-        // A daemon closes the connection when it does not know a request.
-        let hint = match error.kind() == ErrorKind::UnexpectedEof {
-            true => {
-                format!(". If the daemon is older than 0.8, reload it with: sudo kill -HUP {pid}")
-            }
-            false => String::new(),
-        };
         Error::Refused(format!(
-            "process {pid} {what}; check its log to see whether it reloaded or exited{hint}"
+            "process {pid} {what}; check its log to see whether it reloaded or exited"
         ))
     })?;
     let response = String::from_utf8_lossy(&response);

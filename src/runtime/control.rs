@@ -13,13 +13,8 @@ use std::path::PathBuf;
 
 use super::RuntimeDirectory;
 
-/// Requests a reload. The response is empty on success, and otherwise has one line per reason for
-/// the rejection. The `reload` command of 0.8 falls back to this request if its first one gets no
-/// response.
-pub(crate) const RELOAD: &str = "reload\n";
-
-/// Like `RELOAD`, but the response to a successful reload is [`DONE`], followed by one line per
-/// warning.
+/// Requests a reload. The response to a successful reload is [`DONE`], followed by one line per
+/// warning. Otherwise it has one line per reason for the rejection.
 pub(crate) const RELOAD_AND_WARN: &str = "reload warn\n";
 
 /// Like `RELOAD_AND_WARN`, but the reload is applied even if a new health check fails.
@@ -75,17 +70,13 @@ mod tests {
 
     #[test]
     fn socket_of_previous_release_is_found() {
-        for names in [
-            include_str!("../../tests/released/d600da71/runtime.txt"),
-            include_str!("../../tests/released/0.9.0/runtime.txt"),
-        ] {
-            let temp_dir = tempfile::tempdir().unwrap();
-            let paths = Vec::from_iter(names.lines().map(|name| temp_dir.path().join(name)));
-            for path in &paths {
-                fs::write(path, "").unwrap();
-            }
-            assert_eq!(sockets(&temp_dir.path().to_owned().into()), paths[..1]);
+        let names = include_str!("../../tests/released/3cdee8f6/runtime.txt");
+        let temp_dir = tempfile::tempdir().unwrap();
+        let paths = Vec::from_iter(names.lines().map(|name| temp_dir.path().join(name)));
+        for path in &paths {
+            fs::write(path, "").unwrap();
         }
+        assert_eq!(sockets(&temp_dir.path().to_owned().into()), paths[..1]);
     }
 
     #[test]

@@ -169,13 +169,4 @@ mod tests {
             None
         );
     }
-
-    #[test]
-    fn daemon_record_from_0_8_is_parsed_without_reason_codes() {
-        let record = serde_json::json!({ "not_leading": "in use; keepalived runs on this host" });
-        assert_eq!(
-            statement_in(&record).unwrap().states,
-            [Reported::Keepalived]
-        );
-    }
 }

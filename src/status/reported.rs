@@ -1,9 +1,5 @@
 //! Pure: the states, such as "drained", that a host reports to other processes. Each is sent both
 //! as a code and as a sentence.
-//!
-//! Version 0.8 has no codes, and recognises a state by a fixed phrase in the sentence. So our
-//! sentences must keep those phrases. We must also look for them in what 0.8 sends, which only
-//! [`Statement::read`] does.
 
 use vip_core::election::target::Blocker;
 
@@ -47,39 +43,10 @@ impl Reported {
         }
     }
 
-    /// Returns the phrase that describes this state in status messages. Do not reword it: hosts
-    /// that run version 0.8 recognize the state by this exact text.
-    pub(crate) const fn phrase(self) -> &'static str {
-        match self {
-            Self::Drained => "drained",
-            Self::HoldDown => "lets others go first",
-            Self::ForeignAddress => {
-                "the address is already on this host and was not put there by vip-elector; choose \
-                 another virtual IP if it is this host's own, else remove it, or stop what adds it"
-            }
-            Self::Prepared => {
-                "the address is already on this host, which leads as soon as the program that \
-                 added it is stopped"
-            }
-            Self::Keepalived => "keepalived runs on this host",
-            Self::NoHostReplies => "no other host answers",
-        }
-    }
-
     /// Returns the state to report for a condition that keeps this host from holding the VIP, if
     /// there is one.
     pub(super) fn of_blocker(blocker: &Blocker) -> Option<Self> {
         (*blocker == Blocker::Foreign).then_some(Self::ForeignAddress)
-    }
-
-    fn is_in(self, sentence: &str) -> bool {
-        match self {
-            Self::Drained => sentence.starts_with(self.phrase()),
-            Self::NoHostReplies => sentence == self.phrase(),
-            Self::HoldDown | Self::ForeignAddress | Self::Prepared | Self::Keepalived => {
-                sentence.contains(self.phrase())
-            }
-        }
     }
 }
 
@@ -94,8 +61,7 @@ pub(crate) struct Statement {
 impl Statement {
     /// Parses what a host has sent. Ignores unknown codes, which a later version may send.
     pub(crate) fn read(text: &str, codes: &[String]) -> Self {
-        let is_stated =
-            |state: &Reported| codes.iter().any(|code| code == state.code()) || state.is_in(text);
+        let is_stated = |state: &Reported| codes.iter().any(|code| code == state.code());
         Self {
             text: text.to_owned(),
             states: Reported::ALL.into_iter().filter(is_stated).collect(),
@@ -124,15 +90,12 @@ impl From<String> for Statement {
 
 #[cfg(test)]
 mod tests {
-    use vip_core::election::status::NoVotersReason;
-
     use super::Reported::*;
     use super::*;
     use crate::status::why::NotLeading;
 
     #[test]
-    fn status_messages_keep_phrases_parsed_by_version_0_8() {
-        let read = |sentence: &dyn ToString| Statement::read(&sentence.to_string(), &[]).states;
+    fn reasons_for_not_leading_have_their_states() {
         let foreign = &Blocker::Foreign;
         for (reason, states) in [
             (NotLeading::Blocked(foreign), &[ForeignAddress][..]),
@@ -140,16 +103,26 @@ mod tests {
             (NotLeading::Prepared, &[Prepared]),
             (NotLeading::Unhealthy(&"the pool is drained".into()), &[]),
         ] {
-            assert_eq!(read(&reason), states);
             assert_eq!(reason.states(), states);
         }
-        assert_eq!(read(&NoVotersReason::NoHostReplies), [NoHostReplies]);
-        // These two sentences are worded as version 0.8 sends them.
-        assert_eq!(read(&"drained by root@web1"), [Drained]);
-        assert_eq!(
-            read(&"it lets others go first for up to 10 minutes"),
-            [HoldDown]
-        );
+    }
+
+    #[test]
+    fn codes_sent_by_previous_release_are_recognised() {
+        for (name, states) in [
+            ("codes", &[ForeignAddress][..]),
+            ("code-drained", &[Drained]),
+            ("code-hold-down", &[HoldDown]),
+            ("code-prepared", &[Prepared]),
+            ("code-keepalived", &[ForeignAddress, Keepalived]),
+            ("code-no-host-answers", &[NoHostReplies]),
+        ] {
+            let root = env!("CARGO_MANIFEST_DIR");
+            let path = format!("{root}/tests/released/3cdee8f6/status-{name}.json");
+            let report: crate::status::Report =
+                serde_json::from_slice(&std::fs::read(path).unwrap()).unwrap();
+            assert_eq!(report.groups[0].statement().states, states, "{name}");
+        }
     }
 
     #[test]
@@ -157,5 +130,6 @@ mod tests {
         let codes = "drained hold-down foreign-address prepared keepalived no-host-answers later";
         let codes = Vec::from_iter(codes.split(' ').map(str::to_owned));
         assert_eq!(Statement::read("reworded", &codes).states, Reported::ALL);
+        assert_eq!(Statement::read("drained by root@web1", &[]).states, []);
     }
 }

@@ -176,7 +176,7 @@ const FAULTS: &[(Kind, Fault)] = &[
         site.b.checks.unread_files = found(Kind::UnreadFile, on)
     }),
     (Kind::UnsupportedVersion, |site, on| {
-        site.entry("b")["version"] = json!(if on { "0.7.0" } else { "0.8.0" });
+        site.entry("b")["version"] = json!(if on { "0.8.0" } else { "0.9.0" });
     }),
 ];
 

@@ -191,12 +191,14 @@ impl fmt::Display for NotLeading<'_> {
             }
             Self::WasBlocked(blocker) => write!(
                 f,
-                "lost the VIP several times, so it {} for up to 10 minutes, or until a \
-                 `vip-elector switchover` to it; last cause: {}",
-                Reported::HoldDown.phrase(),
+                "lost the VIP several times, so it lets others go first for up to 10 minutes, or \
+                 until a `vip-elector switchover` to it; last cause: {}",
                 wording::of_core(*blocker)
             ),
-            Self::Prepared => f.write_str(Reported::Prepared.phrase()),
+            Self::Prepared => f.write_str(
+                "the address is already on this host, which leads as soon as the program that \
+                 added it is stopped",
+            ),
             Self::Occupied(occupant) => {
                 write!(f, "the group has never had a leader, and {occupant}")
             }

@@ -49,7 +49,7 @@ pub const MAX_KNOWN: usize = 2 * MAX_CANDIDATES;
 /// less than 400 bytes.
 const MAX_ENTRY: usize = 1024;
 
-/// How many bytes of an entry the VIPs may take. Every reader, including 0.8, ignores a candidate
+/// How many bytes of an entry the VIPs may take. Every reader, including 0.9, ignores a candidate
 /// whose entry is longer than [`MAX_ENTRY`].
 const MAX_VIPS: usize = 600;
 

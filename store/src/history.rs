@@ -87,7 +87,7 @@ pub(crate) struct Requesters {
     /// The last switchover request whose author is known, as
     /// `(store index of the request, user name)`.
     ///
-    /// A newer request may exist, since requests written manually or by version 0.8 record no
+    /// A newer request may exist, since requests written manually record no
     /// author. So attribute a request to this user only if its store index matches.
     pub(crate) switchover: Option<(u64, String)>,
 }

@@ -29,7 +29,7 @@ pub struct NotLeadingReason {
     /// The reason as a single line; if it is too long for the store, it is cut off when it is written.
     pub why: String,
     /// Machine-readable codes for the reason, such as `keepalived`, so that other hosts need not
-    /// parse its text. Version 0.8 writes none.
+    /// parse its text.
     pub codes: Vec<String>,
     /// When the reason first applied, in RFC 3339 format. A change of wording does not reset it.
     pub since: String,

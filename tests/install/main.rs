@@ -46,7 +46,7 @@ const TESTS: [(&str, Test); 7] = [
     ),
     ("upgrade_keeps_vip_with_custom_unit", upgrade::custom_unit),
     (
-        "upgrade_leaves_daemons_before_0_8_running",
+        "upgrade_leaves_daemons_before_0_9_running",
         old_daemon::relabelled,
     ),
     (

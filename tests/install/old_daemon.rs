@@ -1,4 +1,4 @@
-//! Tests that installing the package never restarts a daemon older than 0.8.
+//! Tests that installing the package never restarts a daemon older than 0.9.
 
 use std::fs;
 
@@ -26,7 +26,7 @@ const INSTALL_NEW: &str = "dpkg --force-depends --install /srv/vip-elector.deb 2
 pub(crate) fn relabelled(root: &Root, builder: &Builder) -> Outcome<()> {
     on_site(root, builder, |site| {
         site.run(INSTALL_NEW)?;
-        relabel(site, "0.7.9")?;
+        relabel(site, "0.8.9")?;
         start_units(site)?;
 
         // The version is checked per running process, so this unit with a newer daemon must be
@@ -42,7 +42,7 @@ pub(crate) fn relabelled(root: &Root, builder: &Builder) -> Outcome<()> {
         site.wait_for_another(newer, &pid)?;
         site.run(&format!("systemctl stop {newer}"))?;
 
-        assert_left_running(site, "vip-elector 0.7.9")?;
+        assert_left_running(site, "vip-elector 0.8.9")?;
 
         let units = UNITS.map(|(unit, _)| unit).join(" ");
         site.run(&format!("systemctl stop {units}; systemctl start {units}"))?;
@@ -148,7 +148,7 @@ fn assert_left_running(site: &Site, version: &str) -> Outcome<()> {
             assert!(output.contains(&reason), "{command}: {output}");
             assert!(site.has(vip)?, "{command}: {vip} is gone");
         }
-        for advice in ["to 0.8 first", "stop the daemons on all hosts"] {
+        for advice in ["to 0.9 first", "stop the daemons on all hosts"] {
             assert!(output.contains(advice), "{command}: {output}");
         }
         assert_eq!(pids(site)?, before, "{command}");

@@ -56,7 +56,7 @@ pub(crate) fn offline(hosts: &Hosts) -> Outcome {
     let state = "systemctl show -P MainPID vip-elector-etcd
         find /etc/vip-elector -type f -exec md5sum {} + | sort";
     let before = on_all(hosts, state)?;
-    let [stop, start] = &blocks("install.md", "Upgrade from a version before 0.8")?[..] else {
+    let [stop, start] = &blocks("install.md", "Upgrade from a version before 0.9")?[..] else {
         return Err("expected one block that stops the daemons and one that starts them".into());
     };
     hosts.script(stop.trim_start_matches("sh\n"))?;

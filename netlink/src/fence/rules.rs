@@ -23,7 +23,7 @@
 //! ```
 //!
 //! All daemons on a host share these tables, and each restores any rules that differ from its own.
-//! So the sets, rules and priorities must stay exactly as version 0.8 creates them.
+//! So the sets, rules and priorities must stay exactly as version 0.9 creates them.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::time::Duration;
@@ -203,7 +203,7 @@ impl Table {
             |name, hook, rule: &[&[Attribute]]| self.chain(name, Some(hook), vec![rule.concat()]);
         let steps = self.chain(STEPS, None, self.steps());
         // This chain receives the packets with which the daemon renews a VIP's lease. Keep its
-        // priority at -501, because daemons of version 0.8 share these rules and expect that. It
+        // priority at -501, because daemons of version 0.9 share these rules and expect that. It
         // runs just before our other chains. It also runs before any leftover chain of version 0.4,
         // which does not support the longer timeouts.
         let lease = |hook| self.chain("lease", Some((hook, FIRST - 1)), self.entry());

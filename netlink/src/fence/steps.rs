@@ -9,7 +9,7 @@ use std::time::Duration;
 
 /// The timeouts that a renewal can set, in milliseconds. Short ones are spaced more closely. All
 /// are multiples of the kernel's tick, which is up to 10 ms. They must not change, because the
-/// rules are shared with daemons of version 0.8.
+/// rules are shared with daemons of version 0.9.
 const STEPS: [u64; 62] = [
     20, 40, 60, 80, 100, 120, 140, 160, 180, 200, 220, 240, 260, 280, 300, 320, 340, 360, 380, 400,
     420, 440, 460, 480, 500, 540, 580, 620, 660, 700, 760, 820, 880, 940, 1000, 1100, 1200, 1300,

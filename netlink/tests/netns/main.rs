@@ -229,8 +229,8 @@ fn main() -> ExitCode {
             fence::leftover::beside_earlier,
         )),
         with_nft(trial(
-            "fence_of_version_0_5_is_adopted",
-            fence::leftover::of_version_5,
+            "fence_of_previous_release_is_adopted",
+            fence::leftover::of_previous_release,
         )),
         with_nft(trial(
             "reloaded_fence_without_daemon_expires_or_lists_muted_vips",

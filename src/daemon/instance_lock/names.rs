@@ -82,7 +82,7 @@ fn endpoint(endpoint: &Endpoint) -> String {
     )
 }
 
-/// These tests check that each lock name still maps to the same file offset as in version 0.8.0.
+/// These tests check that each lock name still maps to the same file offset as in version 0.9.0.
 /// The expected values were read from `/proc/locks` while that version was running.
 #[cfg(test)]
 mod tests {
@@ -93,7 +93,7 @@ mod tests {
     }
 
     #[test]
-    fn host_name_lock_uses_same_byte_range_as_version_0_8() {
+    fn host_name_lock_uses_same_byte_range_as_version_0_9() {
         for (endpoint, offset) in [
             (http("http://127.0.0.1:8500"), 1_762_857_330_739_052_544),
             (http("https://localhost/consul"), 4_474_704_116_073_168_896),
@@ -112,7 +112,7 @@ mod tests {
     }
 
     #[test]
-    fn vip_lock_uses_same_byte_range_as_version_0_8() {
+    fn vip_lock_uses_same_byte_range_as_version_0_9() {
         for (address, offset) in [
             ("10.77.0.100", 3_584_931_755_981_275_136),
             ("fe80::100", 4_011_370_173_508_026_368),
@@ -123,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn directory_lock_uses_same_byte_range_as_version_0_8() {
+    fn directory_lock_uses_same_byte_range_as_version_0_9() {
         let host = participant("web2", &[http("http://127.0.0.1:8500")]);
         let name = directory(Path::new("/run/groups"), 41, 2, &host);
         assert_eq!(range_start(&name), 979_752_865_389_871_104);

@@ -270,6 +270,11 @@ fn doctor_detects_unanswered_heartbeats_on_both_leader_and_standby() {
     let guarded = guard_flags(ListNumber(NonZero::new(7).expect("not zero")));
     let leader = |no_voters: Option<&str>| GroupReport {
         role: Role::Leader,
+        why_codes: Vec::from_iter(
+            no_voters
+                .filter(|why| *why == "no other host answers")
+                .map(|_| "no-host-answers".to_owned()),
+        ),
         no_voters: no_voters.map(str::to_owned),
         ..standby()
     };

@@ -469,7 +469,7 @@ fn why_unfit(
 }
 
 pub(crate) fn drained(attribution: Option<&Attribution>) -> String {
-    let mut text = Reported::Drained.phrase().to_owned();
+    let mut text = "drained".to_owned();
     if let Some(Attribution { by, since }) = attribution {
         for (word, what) in [
             (" by ", one_line(by)),

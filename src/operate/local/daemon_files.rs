@@ -130,7 +130,7 @@ impl DaemonFiles {
             ..*sources
         };
         settings
-            .with_permissions(|| config::load_active(&cli.flags, &sources))
+            .with_permissions(|| config::load(&cli.flags, &sources))
             .ok()?
             .ok()
     }

@@ -18,6 +18,7 @@ use crate::setup::change::Change;
 
 const SAMPLES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/released/597231f5/setup");
 const SAMPLES_OF_0_7: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/released/6908982d");
+const SAMPLES_OF_0_9: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/released/3cdee8f6");
 
 fn released(machine: &str) -> JoinFile {
     read(format!("{SAMPLES}/{machine}.join").as_ref()).unwrap()
@@ -94,7 +95,7 @@ fn join_file_from_older_release_installs_the_expected_config_files() {
 
 #[test]
 fn join_installs_same_files_as_versions_0_8_and_0_9_did_for_every_kind_of_host() {
-    for release in ["d600da71", "0.9.0"] {
+    for release in ["d600da71", "3cdee8f6"] {
         let samples =
             Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("tests/released/{release}/setup"));
         for file in ["lb1.join", "arb.join", "later/lb3.join"] {
@@ -107,8 +108,13 @@ fn join_installs_same_files_as_versions_0_8_and_0_9_did_for_every_kind_of_host()
 }
 
 #[tokio::test]
-async fn join_records_removed_vips_in_etcd_exactly_as_version_0_7_did() {
-    let samples = Path::new(SAMPLES_OF_0_7);
+async fn join_records_removed_vips_in_etcd_exactly_as_versions_0_7_and_0_9_did() {
+    for samples in [SAMPLES_OF_0_7, SAMPLES_OF_0_9] {
+        assert_same_tombstones(Path::new(samples)).await;
+    }
+}
+
+async fn assert_same_tombstones(samples: &Path) {
     for (file, is_back) in [
         ("etcd-join-removed.json", false),
         ("etcd-join-lifted.json", true),

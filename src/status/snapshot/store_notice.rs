@@ -5,7 +5,7 @@
 //! [`Message::ProbeReport`] datagram about its own session.
 //!
 //! The receivers use that datagram only to report whether a failover would work. It has no effect
-//! on the election, not even on hosts that run version 0.8.
+//! on the election.
 
 use std::time::Duration;
 

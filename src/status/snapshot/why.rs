@@ -95,7 +95,7 @@ impl Snapshot {
 
     fn with_keepalived(&self, why: String) -> String {
         match self.runs_with_keepalived {
-            true => format!("{why}; {}", Reported::Keepalived.phrase()),
+            true => format!("{why}; keepalived runs on this host"),
             false => why,
         }
     }

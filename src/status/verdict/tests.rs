@@ -434,13 +434,24 @@ fn reason_codes_of_versions_0_7_to_0_9_are_unchanged() {
             Kind::OtherLockDelay,
         ),
         ("6908982d/command-mistakes", "notes/0", Kind::LacksCheck),
-        ("d600da71/command-notes", "reasons/0", Kind::EditedFile),
-        ("d600da71/command-notes", "notes/0", Kind::CheckWarns),
-        ("d600da71/command-notes", "notes/2", Kind::UnreadFile),
-        ("0.9.0/command-notes", "reasons/0", Kind::EditedFile),
-        ("0.9.0/command-notes", "notes/0", Kind::CheckWarns),
-        ("0.9.0/command-notes", "notes/2", Kind::UnreadFile),
-        ("0.9.0/status-store-notice", "reasons/0", Kind::StoreSilent),
+        ("3cdee8f6/command-notes", "reasons/0", Kind::EditedFile),
+        ("3cdee8f6/command-notes", "notes/0", Kind::CheckWarns),
+        ("3cdee8f6/command-notes", "notes/2", Kind::UnreadFile),
+        (
+            "3cdee8f6/status-no-vip-manager",
+            "reasons/0",
+            Kind::NoVipManager,
+        ),
+        (
+            "3cdee8f6/status-unsupported-version",
+            "reasons/0",
+            Kind::UnsupportedVersion,
+        ),
+        (
+            "3cdee8f6/status-store-notice",
+            "reasons/0",
+            Kind::StoreSilent,
+        ),
     ] {
         let root = env!("CARGO_MANIFEST_DIR");
         let path = format!("{root}/tests/released/{name}.json");
@@ -499,7 +510,7 @@ fn leaderless_group_with_manually_added_vip_has_status_unknown() {
 
 #[test]
 fn vip_is_not_reported_down_if_another_host_can_reach_it() {
-    let mut sample: Value = include_str!("../../../tests/released/d600da71/status-standby.json")
+    let mut sample: Value = include_str!("../../../tests/released/3cdee8f6/status-standby.json")
         .parse()
         .unwrap();
     let daemon = &mut sample["groups"][0];
@@ -543,7 +554,7 @@ fn remedies_suggest_init_and_join_only_for_private_etcd() {
     alone.stop("c");
     alone.keys.retain(|key, _| !key.starts_with("hosts/"));
     alone.servers.voters.truncate(1);
-    let mut sample: Value = include_str!("../../../tests/released/d600da71/status-standby.json")
+    let mut sample: Value = include_str!("../../../tests/released/3cdee8f6/status-standby.json")
         .parse()
         .unwrap();
     let daemon = &mut sample["groups"][0];

@@ -8,7 +8,7 @@ use super::kind::Kind;
 use super::value::{Reason, State};
 
 /// The major and minor number of the oldest release that may run in a group with this one.
-const OLDEST_SUPPORTED: [u32; 2] = [0, 8];
+const OLDEST_SUPPORTED: [u32; 2] = [0, 9];
 
 /// Returns a problem for each running host that is known to be older than [`OLDEST_SUPPORTED`].
 ///

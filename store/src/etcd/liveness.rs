@@ -251,7 +251,7 @@ mod tests {
             include_str!("../../../tests/released/8e77146c/etcd.json"),
             include_str!("../../../tests/released/597231f5/etcd.json"),
             include_str!("../../../tests/released/d600da71/etcd.json"),
-            include_str!("../../../tests/released/0.9.0/etcd.json"),
+            include_str!("../../../tests/released/3cdee8f6/etcd.json"),
         ] {
             let keys: Vec<Value> = serde_json::from_str(sample).unwrap();
             for host in ["web1", "web3", "web6"] {
@@ -268,7 +268,7 @@ mod tests {
 
     #[test]
     fn reason_codes_written_by_version_0_9_round_trip() {
-        let sample = include_str!("../../../tests/released/0.9.0/etcd-codes.json");
+        let sample = include_str!("../../../tests/released/3cdee8f6/etcd-codes.json");
         let keys: Vec<Value> = serde_json::from_str(sample).unwrap();
         let text = keys[0]["value"].as_str().unwrap();
         let record: Record = serde_json::from_str(text).unwrap();

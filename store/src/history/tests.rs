@@ -201,8 +201,8 @@ fn history_from_released_versions_round_trips() {
     let etcd = include_str!("../../../tests/released/597231f5/etcd.json");
     let consul_0_8 = include_str!("../../../tests/released/d600da71/consul.json");
     let etcd_0_8 = include_str!("../../../tests/released/d600da71/etcd.json");
-    let consul_0_9 = include_str!("../../../tests/released/0.9.0/consul.json");
-    let etcd_0_9 = include_str!("../../../tests/released/0.9.0/etcd.json");
+    let consul_0_9 = include_str!("../../../tests/released/3cdee8f6/consul.json");
+    let etcd_0_9 = include_str!("../../../tests/released/3cdee8f6/etcd.json");
     for (sample, list, name, value) in [
         (consul, "/below", "Key", "Value"),
         (etcd, "", "key", "value"),

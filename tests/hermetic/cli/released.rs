@@ -1,4 +1,4 @@
-//! Tests that the command lines in version 0.8's manual, README, help, units, playbook and scripts
+//! Tests that the command lines in the released manuals, README, help, units, playbook and scripts
 //! keep their meaning.
 
 use vip_elector::cli::{Cli, Command};

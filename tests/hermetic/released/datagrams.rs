@@ -1,4 +1,4 @@
-//! Tests that the datagrams between electors of 0.8 and 0.9 are read and written unchanged.
+//! Tests that the datagrams between electors of 0.9 are read and written unchanged.
 //!
 //! Next to its bytes, each sample lists the values in them that differ from run to run.
 
@@ -13,14 +13,14 @@ use vip_elector::peers::wire::inquiry::Inquiry;
 use vip_elector::peers::wire::{Key, Unverified, group_id, list, vouch};
 
 use super::KEY;
-use super::release::{FULL_SETS, V0_8, V0_9};
+use super::release::{FULL_SETS, V0_9};
 
 #[test]
 fn every_datagram_kind_matches_previous_release_byte_for_byte() {
     for release in FULL_SETS {
         let samples = release.json("datagrams.json");
         let samples = samples.as_object().unwrap();
-        assert_eq!(samples.len(), if release == V0_8 { 10 } else { 11 });
+        assert_eq!(samples.len(), 11);
         for (kind, sample) in samples {
             assert_kind(kind, sample);
         }

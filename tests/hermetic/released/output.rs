@@ -1,4 +1,4 @@
-//! Tests that JSON output, metrics and hook variables keep every field of 0.8 and 0.9.
+//! Tests that JSON output, metrics and hook variables keep every field of 0.9.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -15,7 +15,7 @@ use vip_elector::status::verdict::{State, Verdict};
 use vip_elector::status::{GroupReport, Report, Role};
 
 use super::consul::Consul;
-use super::release::{FULL_SETS, Release, V0_5, V0_7, V0_8, V0_9};
+use super::release::{FULL_SETS, Release, V0_5, V0_7, V0_9};
 use super::{KEY, TIMEOUT, assert_has, assert_read_whole, assert_shaped};
 use crate::status::{NOW, leader, respond_to, view};
 
@@ -56,8 +56,6 @@ fn verdict_and_daemon_report_of_status_command_keep_all_fields() {
         (V0_5, "disk-full", State::AtRisk),
         (V0_5, "by-hand", State::AtRisk),
         (V0_7, "mistakes", State::AtRisk),
-        (V0_8, "notes", State::AtRisk),
-        (V0_8, "site", State::Ready),
         (V0_9, "notes", State::AtRisk),
         (V0_9, "site", State::Ready),
     ] {

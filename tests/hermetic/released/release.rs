@@ -21,13 +21,13 @@ pub(super) const V0_6: Release = Release("d5fe8649");
 pub(super) const EARLY_V0_7: Release = Release("0.7.0");
 pub(super) const V0_7: Release = Release("6908982d");
 pub(super) const V0_8: Release = Release("d600da71");
-pub(super) const V0_9: Release = Release("0.9.0");
+pub(super) const V0_9: Release = Release("3cdee8f6");
 
 /// The release from which a rolling upgrade is supported.
-const PREVIOUS: Release = V0_8;
+const PREVIOUS: Release = V0_9;
 
 /// The releases that have a full set of samples, including datagrams, runtime files and output.
-pub(super) const FULL_SETS: [Release; 2] = [PREVIOUS, V0_9];
+pub(super) const FULL_SETS: [Release; 1] = [PREVIOUS];
 
 impl Release {
     /// Returns the releases that have a file called `name`, oldest first. Panics if none has.

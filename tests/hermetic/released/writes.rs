@@ -1,4 +1,4 @@
-//! Tests that this version writes the same keys, services and sessions as 0.8 and 0.9.
+//! Tests that this version writes the same keys, services and sessions as 0.9.
 //!
 //! Most tests write back what they have read from a sample, so they also fail if the reader drops
 //! a field.

@@ -374,16 +374,10 @@ fn programs(arguments: &Arguments) -> anyhow::Result<Programs> {
         Some(path) => std::path::absolute(path)?,
         None => compile::daemon(Profile::Release)?,
     };
-    // Up to version 0.8, `--help` lists all flags. Later versions list them in `help options`.
-    let mut help = Vec::new();
-    for arguments in [&["help", "options"][..], &["--help"]] {
-        let output = Command::new(&daemon).args(arguments).output();
-        help.extend(
-            output
-                .with_context(|| format!("cannot run {}", daemon.display()))?
-                .stdout,
-        );
-    }
+    let help = Command::new(&daemon).args(["help", "options"]).output();
+    let help = help
+        .with_context(|| format!("cannot run {}", daemon.display()))?
+        .stdout;
     let wanted = |stack| stacks(arguments).contains(&stack);
     let unwanted = || Err("not requested".to_owned());
     let other = arguments.with.as_ref().map(|path| {

@@ -53,7 +53,7 @@ pub(super) fn old_release_site(hosts: &mut Hosts) -> Outcome {
     for _ in 0..2 {
         let output = workstation(hosts, &format!("! {PLAY}"))?;
         assert!(
-            output.contains("upgrade all hosts to 0.8 first"),
+            output.contains("upgrade all hosts to 0.9 first"),
             "{output}"
         );
         assert!(!output.contains("TASK [Join]"), "{output}");

@@ -137,10 +137,10 @@ pub(crate) async fn beside_earlier(world: World) -> Outcome {
     Ok(())
 }
 
-/// Checks that the fence left by a killed leader of version 0.5 is adopted, without orphaning any
+/// Checks that the fence left by a killed leader of version 0.9 is adopted, without orphaning any
 /// set or chain.
-pub(crate) async fn of_version_5(_: World) -> Outcome {
-    let sample = include_str!("../../../../tests/released/280bdfea/fence.nft");
+pub(crate) async fn of_previous_release(_: World) -> Outcome {
+    let sample = include_str!("../../../../tests/released/3cdee8f6/fence.nft");
     Fence::open()?;
     let names = |ruleset: &str| {
         let (mut names, mut table) = (BTreeSet::new(), "");

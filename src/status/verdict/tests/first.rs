@@ -6,7 +6,7 @@ use std::time::Duration;
 use vip_core::election::lock::LockState;
 
 use super::{AtRisk, Down, Site, Unknown};
-use crate::status::reported::Reported::{ForeignAddress, Keepalived, Prepared};
+use crate::status::reported::Reported::{self, ForeignAddress, Keepalived, Prepared};
 use crate::status::reported::Statement;
 use crate::status::verdict::{Election, Verdict, VerdictFacts, evaluate};
 use crate::wording::PRIVATE_ETCD;
@@ -30,15 +30,21 @@ fn without(hosts: &[&str]) -> Site {
 }
 
 /// Returns the verdict for a group that has never had a leader. `of_a` is why host `a` cannot lead.
-fn before_first(mut site: Site, of_a: Option<String>) -> Verdict {
+fn before_first(mut site: Site, of_a: Option<Vec<Reported>>) -> Verdict {
     site.keys.remove("candidates/a");
     evaluate(&VerdictFacts {
         election: Some(Election {
             lock: &LockState::Missing,
             entries: &site.entries(),
-            unfit: &BTreeMap::from_iter(
-                of_a.map(|why| ("a".to_owned(), Statement::read(&why, &[]))),
-            ),
+            unfit: &BTreeMap::from_iter(of_a.map(|states| {
+                (
+                    "a".to_owned(),
+                    Statement {
+                        text: "it cannot lead".to_owned(),
+                        states,
+                    },
+                )
+            })),
             ttl: Duration::from_secs(10),
             at: 1000,
         }),
@@ -61,10 +67,7 @@ fn verdict_names_next_migration_step_while_keepalived_holds_vip() {
         (without(&[]), ForeignAddress, "vip-elector switchover a"),
         (without(&[]), Prepared, "run on a:"),
     ] {
-        let verdict = before_first(
-            site,
-            Some(format!("{}; {}", state.phrase(), Keepalived.phrase())),
-        );
+        let verdict = before_first(site, Some(vec![state, Keepalived]));
         let message = verdict.reasons[0].to_string();
         assert!(
             verdict.state == AtRisk && message.contains(step),
@@ -73,7 +76,7 @@ fn verdict_names_next_migration_step_while_keepalived_holds_vip() {
     }
     // Without keepalived, the state is unknown, because the program that added the VIP may be
     // serving clients.
-    let foreign = before_first(without(&[]), Some(ForeignAddress.phrase().to_owned()));
+    let foreign = before_first(without(&[]), Some(vec![ForeignAddress]));
     assert_eq!(foreign.state, Unknown);
 }
 
@@ -85,7 +88,7 @@ fn status_during_initial_setup_lists_the_machines_that_still_need_installing() {
         verdict.state == Unknown && message.contains("enable its service on a and b"),
         "{message}"
     );
-    let ill = before_first(without(&["b"]), Some("its check fails".to_owned()));
+    let ill = before_first(without(&["b"]), Some(Vec::new()));
     assert_eq!(ill.state, Down);
 
     for (lacking, step) in [

@@ -6,7 +6,7 @@ use crate::status::reported::Statement;
 
 /// Returns the report of the standby `b`, with these fields replaced.
 fn daemon(fields: &Value) -> GroupReport {
-    let mut sample: Value = include_str!("../../../../tests/released/d600da71/status-standby.json")
+    let mut sample: Value = include_str!("../../../../tests/released/3cdee8f6/status-standby.json")
         .parse()
         .unwrap();
     let daemon = sample["groups"][0].as_object_mut().unwrap();

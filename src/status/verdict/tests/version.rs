@@ -50,12 +50,12 @@ fn messages(entries: &GroupRead, daemon: Option<&GroupReport>) -> Vec<String> {
 }
 
 const B_IS_OLD: &str = "b runs vip-elector 0.7.0, which is too old to run alongside this version; \
-                        upgrade b to 0.8 first";
+                        upgrade b to 0.9 first";
 
 #[test]
 fn unsupported_version_on_any_host_puts_group_at_risk() {
     for (host, prefix) in [("a", "candidates"), ("b", "candidates"), ("c", "witnesses")] {
-        for version in ["0.1.0", "0.7.12", "0.7.0-rc.1"] {
+        for version in ["0.1.0", "0.8.12", "0.8.0-rc.1"] {
             let verdict = after(|site| {
                 site.set_version(host, json!(version));
                 let entry = site.stop(host);
@@ -71,7 +71,7 @@ fn unsupported_version_on_any_host_puts_group_at_risk() {
 #[test]
 fn status_is_unaffected_if_peer_reports_supported_or_unparsable_software_version() {
     let versions = json!([
-        "0.8.0",
+        "0.9.0",
         "0.10.0",
         "1.0.0",
         "",
@@ -109,7 +109,7 @@ fn freshly_upgraded_daemon_does_not_report_itself_as_outdated() {
     site.set_version("b", json!("0.7.0"));
     let with = |daemon| messages(&site.entries(), Some(&daemon));
     assert_eq!(with(daemon("b", None)), [""; 0]);
-    assert_eq!(with(daemon("b", Some("0.8.0"))), [""; 0]);
+    assert_eq!(with(daemon("b", Some("0.9.0"))), [""; 0]);
     assert_eq!(with(daemon("b", Some("0.7.0"))), [B_IS_OLD]);
     assert_eq!(with(daemon("twin", None)), [B_IS_OLD]);
 }
