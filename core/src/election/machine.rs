@@ -365,7 +365,13 @@ impl Machine {
             return;
         }
         if core.liveness.completed(op, &result) {
-            return core.problems.record(StoreOperation::Living, &result);
+            core.problems.record(StoreOperation::Living, &result);
+            // A process that has adopted its session registers the check only now. As when it
+            // creates a session, it goes without the check if the store refuses that.
+            if !core.liveness.may_exist() {
+                core.problems.disable_if_refused(Feature::Liveness, &result);
+            }
+            return;
         }
         if let Some(confirmation) = core.voter_support.completed(now, op, &result) {
             core.problems.record(StoreOperation::Locking, &result);

@@ -123,3 +123,37 @@ fn missing_liveness_check_stays_in_status_after_a_successful_lock_read() {
     bench.answer_read(held(6, "theirs"));
     assert!(bench.machine.status().lost.contains_key(&Feature::Liveness));
 }
+
+/// Returns a standby that has adopted its session, and is about to register its liveness check.
+fn restarted_standby() -> Bench {
+    let mut params = params(LeaseParams::companion(D, T));
+    params.options.liveness_ttl = Some(D);
+    params.previous_session = adoptable();
+    let mut bench = Bench::of(params);
+    let found = Answer::Found(Some(SessionId::new("ours")));
+    bench.answer(Kind::FindSession, Ok(found));
+    bench.answer_read(held(6, "theirs"));
+    bench.answer(Kind::RenewSession, Ok(Answer::Done));
+    bench
+}
+
+#[test]
+fn restarted_daemon_goes_without_liveness_check_if_its_first_registration_is_denied() {
+    let mut bench = restarted_standby();
+    bench.answer(Kind::RegisterLivenessCheck, denied());
+    let status = bench.machine.status();
+    assert!(status.lost.contains_key(&Feature::Liveness));
+    assert_eq!(status.problem, None);
+}
+
+#[test]
+fn denied_refresh_of_registered_liveness_check_is_reported_and_not_given_up() {
+    let mut bench = restarted_standby();
+    bench.answer(Kind::RegisterLivenessCheck, Ok(Answer::Done));
+    bench.advance(D / 2);
+    bench.answer(Kind::RenewSession, Ok(Answer::Done));
+    bench.answer(Kind::PassLivenessCheck, denied());
+    let status = bench.machine.status();
+    assert!(status.lost.is_empty());
+    assert_eq!(status.problem.unwrap().kind, FailureKind::Denied);
+}
