@@ -61,6 +61,21 @@ fn receive(socket: &UnixDatagram) -> Option<String> {
     Some(String::from_utf8(bytes[..length].to_vec()).unwrap())
 }
 
+/// In a private user namespace, a daemon cannot tell which user holds a host lock, and so ignores
+/// the locks of other daemons.
+#[test]
+fn packaged_daemon_units_have_no_private_user_namespace() {
+    for unit in [
+        include_str!("../../systemd/vip-elector.service"),
+        include_str!("../../systemd/vip-elector@.service"),
+    ] {
+        let settings = unit
+            .lines()
+            .filter(|line| line.starts_with("PrivateUsers="));
+        assert_eq!(Vec::from_iter(settings), ["PrivateUsers=no"]);
+    }
+}
+
 #[test]
 fn each_notification_is_sent_as_one_datagram() {
     let manager = Manager::new();

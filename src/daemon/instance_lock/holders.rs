@@ -83,7 +83,8 @@ pub(super) async fn find(namespace: &File, start: i64, first: Lock, what: &str) 
     warn!(
         what,
         pid = first.pid,
-        "ignoring a host lock held by an untrusted process; identify and stop that process"
+        "ignoring a host lock held by an untrusted process; identify and stop that process. If it \
+         is another vip-elector, check that this daemon's unit does not set PrivateUsers=yes"
     );
     let others = list(namespace, start).await.inspect_err(|error| {
         warn!(
