@@ -153,9 +153,9 @@ impl HistoryWriter {
 
     async fn read_again(&self, moves: &mut [(String, Move)]) {
         let groups = Vec::from_iter(moves.iter().map(|(group, _)| &**group));
-        let histories = self.store.read_histories(&groups).await.unwrap_or_default();
+        let histories = self.store.read_histories(&groups).await;
         for ((_, own), history) in moves.iter_mut().zip(histories) {
-            let mut read = history.unwrap_or_default().moves.into_iter();
+            let mut read = history.ok().flatten().unwrap_or_default().moves.into_iter();
             if let Some(read) = read.find(|entry| (&entry.at, &entry.to) == (&own.at, &own.to)) {
                 *own = read;
             }
@@ -167,10 +167,11 @@ impl HistoryWriter {
             self.histories.is_wanted.notified().await;
             let wanted = std::mem::take(&mut *lock(&self.histories.wanted));
             let groups = Vec::from_iter(wanted.iter().map(String::as_str));
-            if let Ok(read) = self.store.read_histories(&groups).await {
+            let read = self.store.read_histories(&groups).await;
+            if read.is_empty() || read.iter().any(Result::is_ok) {
                 let each = wanted.into_iter().zip(read);
                 *lock(&self.histories.read) = each
-                    .filter_map(|(group, history)| Some((group, history?.moves)))
+                    .filter_map(|(group, history)| Some((group, history.ok()??.moves)))
                     .collect();
             }
             sleep(PAUSE).await;

@@ -2,6 +2,7 @@
 //! or, in Patroni mode, from the local daemon.
 
 use serde::Serialize;
+use vip_core::election::call::Failure;
 use vip_store::history::{self, Move};
 
 use super::render::layout::Layout;
@@ -39,9 +40,13 @@ struct GroupMoves<'a> {
 /// printed.
 pub(crate) fn show_history(sources: &[(Config, &[String])], cli: &Cli) -> Result<bool, Error> {
     let (mut groups, mut error) = (Vec::new(), None);
-    for read in concurrently(sources, |(config, names)| read(config, names))? {
+    let read = concurrently(sources, |(config, names)| read(config, names))?;
+    for read in read
+        .into_iter()
+        .flat_map(|read| read.unwrap_or_else(|failed| vec![Err(failed)]))
+    {
         match read {
-            Ok(moves) => groups.extend(moves),
+            Ok(moves) => groups.push(moves),
             Err(failed) => error = error.or(Some(failed)),
         }
     }
@@ -56,29 +61,30 @@ pub(crate) fn show_history(sources: &[(Config, &[String])], cli: &Cli) -> Result
     error.map_or(Ok(is_whole), Err)
 }
 
-fn read<'a>(config: &'a Config, names: &[String]) -> Result<Vec<GroupMoves<'a>>, Error> {
+fn read<'a>(
+    config: &'a Config,
+    names: &[String],
+) -> Result<Vec<Result<GroupMoves<'a>, Error>>, Error> {
     wording::choose(config.wording());
     let groups = pick::named(&config.groups, names).map_err(Error::NoSuchGroup)?;
     let keys = Vec::from_iter(groups.into_iter().map(|group| group.name()));
     let is_followed = config.follow.is_some();
-    let moves = match is_followed {
-        true => followed(&keys)?,
-        false => stored(config, &keys)?,
+    let moves: Vec<Result<_, Failure>> = match is_followed {
+        true => followed(&keys)?.into_iter().map(Ok).collect(),
+        false => {
+            let read = runtime()?.block_on(store::client(config)?.read_histories(&keys));
+            let moves = |history: Option<history::History>| Some(history?.moves);
+            read.into_iter().map(|read| read.map(moves)).collect()
+        }
     };
     let all = keys.into_iter().zip(moves);
-    Ok(Vec::from_iter(all.map(|(group, moves)| GroupMoves {
-        group,
-        moves,
-        is_followed,
+    Ok(Vec::from_iter(all.map(|(group, moves)| {
+        Ok(GroupMoves {
+            group,
+            moves: moves?,
+            is_followed,
+        })
     })))
-}
-
-fn stored(config: &Config, groups: &[&str]) -> Result<Vec<Option<Vec<Move>>>, Error> {
-    let read = runtime()?.block_on(store::client(config)?.read_histories(groups))?;
-    Ok(read
-        .into_iter()
-        .map(|history| Some(history?.moves))
-        .collect())
 }
 
 fn followed(groups: &[&str]) -> Result<Vec<Option<Vec<Move>>>, Error> {

@@ -64,7 +64,8 @@ pub trait Admin {
 
     /// Reads several groups in batches, and returns their states in the order of `groups`. Each
     /// group's lock and entries come from one snapshot, which a quorum has
-    /// [confirmed](Freshness::Confirmed).
+    /// [confirmed](Freshness::Confirmed). If the store refuses the keys of only some groups, those
+    /// are [`LockState::NotALock`].
     async fn read_groups(
         &self,
         groups: &[&str],
@@ -119,6 +120,12 @@ pub trait Admin {
     /// Lists the status record of each host's daemon: whether the daemon is alive, whether it
     /// leads, and why it cannot lead.
     async fn list_daemons(&self, timeout: Duration) -> Result<Vec<Instance>, Failure>;
+
+    /// Removes the status record that a daemon has left behind, unless a session depends on it.
+    /// Does nothing by default, for a store in which such records expire.
+    async fn remove_daemon(&self, _: &Instance, _timeout: Duration) -> Result<(), Failure> {
+        Ok(())
+    }
 
     /// Lists the Consul or etcd servers, and whether each is up.
     async fn servers(&self, timeout: Duration) -> Result<Servers, Failure>;
@@ -190,6 +197,9 @@ pub trait Admin {
 
     /// Requests switchovers for several groups in batches. Each item of `orders` is a group and its
     /// switchover target. Returns one result for each item.
+    ///
+    /// `by` is recorded in a key of its own. If the store refuses that, as it does for a token that
+    /// may write only the request's key, the request is written without the record.
     async fn request_switchovers(
         &self,
         orders: &[(&str, Option<&str>)],
@@ -201,7 +211,28 @@ pub trait Admin {
             annotation: Some((requester_key(group), attribution.clone())),
             ..Edit::put(group, request_key(group), to.unwrap_or_default()).if_at(0)
         }));
-        self.edit(SWITCHOVER, &edits, timeout).await
+        let mut results = self.edit(SWITCHOVER, &edits, timeout).await;
+        // A refused transaction has changed nothing, so repeating it is safe.
+        let refused = edits.into_iter().zip(&mut results);
+        let (edits, places): (Vec<_>, Vec<_>) = refused
+            .filter(|(_, result)| result.as_ref().is_err_and(Failure::is_final))
+            .map(|(edit, result)| {
+                (
+                    Edit {
+                        annotation: None,
+                        ..edit
+                    },
+                    result,
+                )
+            })
+            .unzip();
+        if !edits.is_empty() {
+            let repeated = self.edit(SWITCHOVER, &edits, timeout).await;
+            for (place, result) in places.into_iter().zip(repeated) {
+                *place = result;
+            }
+        }
+        results
     }
 
     /// Withdraws the switchover request that was written at `index`. Fails with `Changed` if that

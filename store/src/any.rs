@@ -167,6 +167,7 @@ impl<C: Admin, E: Admin> Admin for Any<C, E> {
         mark_foreign(locks: Vec<(&str, &mut LockState)>, timeout: Duration) -> Result<(), Failure>;
         list_sessions(timeout: Duration) -> Result<Vec<Session>, Failure>;
         list_daemons(timeout: Duration) -> Result<Vec<Instance>, Failure>;
+        remove_daemon(daemon: &Instance, timeout: Duration) -> Result<(), Failure>;
         servers(timeout: Duration) -> Result<Servers, Failure>;
         store_health(commit_limit: Duration, timeout: Duration) -> Result<StoreHealth, Failure>;
         own_node(timeout: Duration) -> Option<String>;

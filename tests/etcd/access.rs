@@ -35,6 +35,10 @@ pub(crate) fn trials() -> Vec<Trial> {
                 doctor_permission_advice_depends_on_etcd_user,
             ),
             trial(
+                "switchover_needs_write_access_only_to_the_request_key",
+                switchover_needs_write_access_only_to_the_request_key,
+            ),
+            trial(
                 "ca_in_config_file_overrides_etcdctl_cacert",
                 ca_in_config_file_overrides_etcdctl_cacert,
             ),
@@ -107,6 +111,21 @@ fn printed_etcd_role_is_sufficient_even_after_auth_tokens_expire(part: Part) {
         !output.contains("sesame") && !output.contains("denied"),
         "{output}"
     );
+}
+
+fn switchover_needs_write_access_only_to_the_request_key() {
+    let member = secured(Part::Etcd35);
+    let sites = ["web1", "web2"].map(|value| site(&member, value, &[]));
+    let _daemons = pair(&member, &sites);
+    let request = format!("{KEY}/switchover");
+    member.ctl(&["role", "add", "narrow"]);
+    member.ctl(&["role", "grant-permission", "narrow", "--prefix", "read", ""]);
+    member.ctl(&["role", "grant-permission", "narrow", "readwrite", &request]);
+    member.ctl(&["user", "grant-role", "nobody", "narrow"]);
+    let operator = site(&member, "web1", &["--etcd-user"]).flag("--etcd-user=nobody");
+    let (code, output) = run(&operator, &["switchover", "web2"]);
+    assert_eq!(code, 0, "{output}");
+    member.names("web2");
 }
 
 fn errors_name_each_missing_tls_or_auth_setting(part: Part) {

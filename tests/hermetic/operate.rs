@@ -125,6 +125,27 @@ fn led(groups: &[&str]) -> Content {
     groups.iter().fold(Content::default(), three)
 }
 
+#[test]
+fn group_whose_key_consul_refuses_is_named_and_does_not_stop_commands_for_other_groups() {
+    const ODD: &str = "my%20db/leader";
+    let consul = Consul::with(led(&["vip/a", "vip/b"]));
+    let config_dir = config_dir(["vip/a", ODD, "vip/b"]);
+    let run = |words: &[&str]| code_and_output(&consul.run(config_dir.path(), words));
+    for words in [&["status"][..], &["history"], &["drain", "web1"]] {
+        let (_, text) = run(words);
+        assert!(text.contains(&format!("key '{ODD}")), "{words:?}: {text}");
+    }
+    assert!(consul.changes().contains(&"vip/a/drain/web1".to_owned()));
+    assert!(run(&["status", "vip/b"]).1.contains("web1 leads"));
+    assert!(run(&["history"]).1.contains("vip/b"));
+    let (status, text) = run(&["switchover", "web2"]);
+    assert_eq!(status, Some(1), "{text}");
+    assert!(
+        consul.changes().contains(&"vip/a/switchover".to_owned()),
+        "{text}"
+    );
+}
+
 /// Scripts and SSH commands have no terminal for a confirmation prompt, so they use `--unless-last`
 /// instead.
 #[test]

@@ -70,6 +70,7 @@ pub(super) async fn gather(
     let node = node.as_deref().unwrap_or(ANY_NODE);
     let (own_session, ttl_bounds) = client.may_create_session(node, timeout).await;
     let token = client.own_token(timeout).await;
+    let servers = client.servers(timeout).await;
     ConsulFacts {
         rights: match &token {
             Ok(Some(_)) => rights(config, client, &own_session, !visible.is_empty(), timeout).await,
@@ -80,7 +81,7 @@ pub(super) async fn gather(
             false => BTreeSet::new(),
         },
         endpoints,
-        peers: client.raft_peers(timeout).await.ok(),
+        peers: servers.ok().map(|servers| servers.voters.len()),
         token,
         lacks_daemons_token,
         token_from_file: config.access.token_file.is_some(),

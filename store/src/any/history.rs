@@ -17,19 +17,24 @@ const TIMEOUT: Duration = Duration::from_secs(3);
 impl AnyAdmin {
     /// Returns the history of each group: empty if its history key is missing, and `None` if the
     /// key's content cannot be parsed.
-    pub async fn read_histories(&self, groups: &[&str]) -> Result<Vec<Option<History>>, Failure> {
+    pub async fn read_histories(&self, groups: &[&str]) -> Vec<Result<Option<History>, Failure>> {
+        let parse = |found: Option<Key>| {
+            found.map_or(Some(History::default()), |key| History::parse(&key.value))
+        };
         let mut all = Vec::new();
         for some in groups.chunks(OPERATIONS) {
-            for found in self
-                .look_up(some.iter().map(|group| key(group)).collect())
-                .await
+            let keys = some.iter().map(|group| key(group)).collect();
+            let found = self.look_up(keys).await;
+            all.extend(found.into_iter().map(|found| found.map(parse)));
+            // Do not wait for an unreachable store once for each batch.
+            if let Some(Err(failure)) = all.last().cloned()
+                && !failure.is_final()
             {
-                all.push(found?.map_or(Some(History::default()), |entry| {
-                    History::parse(&entry.value)
-                }));
+                all.resize(groups.len(), Err(failure));
+                break;
             }
         }
-        Ok(all)
+        all
     }
 
     /// Adds events, such as becoming the leader, to the leader histories of up to [`OPERATIONS`]

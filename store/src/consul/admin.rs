@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use vip_core::election::call::{Failure, FailureKind};
-use vip_core::election::lock::{LockRead, LockState};
+use vip_core::election::lock::{LockRead, LockState, NotALock};
 
 use crate::admin::{
     Admin, Attribution, Check, Edit, Freshness, GroupEntries, GroupState, Instance,
@@ -46,6 +46,12 @@ impl Admin for Client {
         timeout: Duration,
     ) -> Result<Vec<GroupState>, Failure> {
         let read = Client::read_groups(self, groups, timeout).await?;
+        // If Consul refuses every group, the cause may be something other than their keys.
+        if let Some(Err(failure)) = read.first()
+            && read.iter().all(Result::is_err)
+        {
+            return Err(failure.clone());
+        }
         // A Consul transaction silently omits keys that the token may not read, so check for a
         // missing permission. A leader always has a key under `<group>/`. If a lock is held but no
         // such key was returned, read that prefix again with an ordinary query, which fails if the
@@ -54,12 +60,16 @@ impl Admin for Client {
             let entry = keys.key.entry.as_ref();
             entry.is_some_and(|key| key.session.is_some()) && keys.below.entries.is_empty()
         };
-        if let Some((group, _)) = groups.iter().zip(&read).find(|(_, keys)| is_bare(keys)) {
+        let mut each = groups.iter().zip(&read);
+        if let Some((group, _)) = each.find(|(_, keys)| keys.as_ref().is_ok_and(is_bare)) {
             self.read_entries(group, timeout).await?;
         }
-        let states = groups.iter().zip(read).map(|(group, keys)| GroupState {
-            lock: keys.key.lock(group).state,
-            entries: group_entries(group, keys.below),
+        let states = groups.iter().zip(read).map(|(group, keys)| match keys {
+            Ok(keys) => GroupState {
+                lock: keys.key.lock(group).state,
+                entries: group_entries(group, keys.below),
+            },
+            Err(refusal) => refused_group(group, &refusal),
         });
         Ok(states.collect())
     }
@@ -153,6 +163,18 @@ impl Admin for Client {
         self.instances(LIVENESS_SERVICE, timeout).await
     }
 
+    async fn remove_daemon(&self, daemon: &Instance, timeout: Duration) -> Result<(), Failure> {
+        // The service is named after one group, but the sessions of the process's other groups may
+        // be bound to its check.
+        let check = format!("service:{}", daemon.id);
+        let sessions = self.sessions(Some(&daemon.node), timeout).await?;
+        if sessions.iter().any(|one| one.checks.contains(&check)) {
+            return Ok(());
+        }
+        self.remove_from_catalog(&daemon.node, &daemon.id, timeout)
+            .await
+    }
+
     /// Reads the node name from the agent's settings, or else from its checks, since a token may be
     /// allowed to read only one of the two.
     async fn own_node(&self, timeout: Duration) -> Option<String> {
@@ -243,6 +265,26 @@ pub fn trigger_key(key: &str, entry: Option<&Entry>) -> TriggerKey {
             expected_for_lock: format!("flags {LOCK_FLAG}"),
             delete: lock::delete_command(key),
         }),
+    }
+}
+
+/// Returns the state of a group whose trigger key Consul refuses. Commands name such a group and
+/// skip it, as they do for any key that is not a lock.
+fn refused_group(group: &str, refusal: &Failure) -> GroupState {
+    let found = NotALock {
+        difference: "refused by Consul".to_owned(),
+        delete: lock::delete_command(group),
+        message: format!(
+            "Consul refuses {}; choose a trigger-key without spaces, '%' or '..'",
+            refusal.message
+        ),
+    };
+    GroupState {
+        lock: LockState::NotALock {
+            index: 0,
+            found: found.into(),
+        },
+        entries: GroupEntries::parse(group, 0, Vec::new()),
     }
 }
 

@@ -61,8 +61,9 @@ impl Backend for ConsulBackend {
         let mut results = Vec::new();
         for (group, shown) in groups.iter().zip(found) {
             results.push(match shown.into_read() {
-                Some(read) => Ok(Answer::Lock(read.lock(group.key()))),
-                None => group.call(Call::Read, timeout).await,
+                Ok(Some(read)) => Ok(Answer::Lock(read.lock(group.key()))),
+                Err(failure) => Err(failure),
+                Ok(None) => group.call(Call::Read, timeout).await,
             });
         }
         results

@@ -171,7 +171,6 @@ async fn exchange(
     let waiting = request.needs_majority().then(|| connections.waiting());
     let builder = match &request.method {
         Method::Get => http.get(url),
-        // Consul 1.20 and later require the content type even if the body is empty.
         Method::Put(body) => http
             .put(url)
             .header(CONTENT_TYPE, "application/json")

@@ -27,6 +27,7 @@ impl Client {
             results.push(match found {
                 KeyLookup::Key(entry) => Ok(Some(named((key.clone(), entry)))),
                 KeyLookup::Missing => Ok(None),
+                KeyLookup::Refused(failure) => Err(failure),
                 // The transaction omitted this key because the token may not read it. Read it
                 // separately, to get an error that names the missing permission.
                 KeyLookup::Hidden => self.read_key(key, timeout).await,

@@ -34,9 +34,14 @@ impl Client {
         let keys: Vec<&str> = locks.iter().map(|(key, _)| *key).collect();
         let patronis = self.patroni_keys(&keys, timeout).await?;
         let mut owners = Vec::new();
-        for (key, state) in locks {
+        for ((key, state), is_patronis) in locks.iter().zip(patronis) {
+            let is_patronis = match is_patronis {
+                // Commands skip this key in any case.
+                Err(_) if matches!(state, LockState::NotALock { .. }) => false,
+                known => known?,
+            };
             owners.push(match unmarked_holder(state) {
-                _ if patronis.contains(key) => Some(Owner::Patroni),
+                _ if is_patronis => Some(Owner::Patroni),
                 Some(holder) => self.foreign_holder(key, holder, timeout).await?,
                 None => None,
             });
@@ -44,20 +49,22 @@ impl Client {
         Ok(owners)
     }
 
-    /// Returns those of `keys` that belong to Patroni, as far as the token can see. Only keys that
-    /// end with `/leader` cause a request.
+    /// Returns whether each of `keys` belongs to Patroni, as far as the token can see, or else that
+    /// Consul refuses requests for the key. Only keys that end with `/leader` cause a request.
     ///
     /// Uses a transaction, which omits keys that the token may not read. A plain read would be
     /// denied, and the agent would log an error each time.
-    pub(super) async fn patroni_keys<'a>(
+    pub(super) async fn patroni_keys(
         &self,
-        keys: &[&'a str],
+        keys: &[&str],
         timeout: Duration,
-    ) -> Result<Vec<&'a str>, Failure> {
+    ) -> Result<Vec<Result<bool, Failure>>, Failure> {
         let deadline = Deadline::within(timeout);
-        let mut suspects: Vec<(&str, [String; 2])> = keys
-            .iter()
-            .filter_map(|key| Some((*key, patroni_siblings(key)?)))
+        let mut results = vec![Ok(false); keys.len()];
+        let mut suspects: Vec<(&mut Result<bool, Failure>, [String; 2])> = results
+            .iter_mut()
+            .zip(keys)
+            .filter_map(|(result, key)| Some((result, patroni_siblings(key)?)))
             .collect();
         // Patroni's leader key is recognised by two sibling keys, `initialize` and `config`. Read
         // `initialize` first, and `config` only where that exists, because many programs have a
@@ -73,9 +80,16 @@ impl Client {
                 });
             }
             let mut found = found.into_iter();
-            suspects.retain(|_| matches!(found.next(), Some(KeyLookup::Key(_))));
+            suspects.retain_mut(|(result, _)| {
+                **result = match found.next() {
+                    Some(KeyLookup::Key(_)) => Ok(true),
+                    Some(KeyLookup::Refused(failure)) => Err(failure),
+                    Some(KeyLookup::Missing | KeyLookup::Hidden) | None => Ok(false),
+                };
+                **result == Ok(true)
+            });
         }
-        Ok(suspects.into_iter().map(|(key, _)| key).collect())
+        Ok(results)
     }
 
     /// Returns the program that the session `holder` belongs to, or `None` if it may be

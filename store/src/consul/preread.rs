@@ -46,11 +46,12 @@ const TO_MARK: usize = 2;
 /// Errors are ignored: each group then reads its lock itself, and reports the error.
 pub async fn confirm(client: &Client, locks: &[LockToConfirm]) {
     let keys: Vec<&str> = locks.iter().map(|lock| &*lock.key).collect();
-    let Ok(foreign) = client.patroni_keys(&keys, TIMEOUT).await else {
+    let Ok(are_patronis) = client.patroni_keys(&keys, TIMEOUT).await else {
         return;
     };
-    let mut locks = locks.to_vec();
-    locks.retain(|lock| !foreign.contains(&&*lock.key));
+    let ours = locks.iter().zip(are_patronis);
+    let ours = ours.filter(|(_, is_patronis)| *is_patronis == Ok(false));
+    let locks = Vec::from_iter(ours.map(|(lock, _)| lock.clone()));
     for _ in 0..MAX_ATTEMPTS {
         if try_confirm(client, &locks).await {
             return;
@@ -71,7 +72,7 @@ async fn try_confirm(client: &Client, locks: &[LockToConfirm]) -> bool {
         match shown {
             KeyLookup::Key(entry) => lock.record(entry, answered),
             KeyLookup::Missing => missing.push(lock),
-            KeyLookup::Hidden => {}
+            KeyLookup::Hidden | KeyLookup::Refused(_) => {}
         }
     }
     for locks in missing.chunks(OPERATIONS / TO_MARK) {

@@ -99,17 +99,6 @@ impl Client {
         Ok(Some(leader).filter(|leader| !leader.is_empty()))
     }
 
-    /// Returns the number of Consul servers that are raft voters. Needs no ACL permission.
-    ///
-    /// # Errors
-    /// See [`Failure`].
-    pub async fn raft_peers(&self, timeout: Duration) -> Result<usize, Failure> {
-        let peers: Vec<String> = self
-            .status("status/peers", "list Consul's servers", timeout)
-            .await?;
-        Ok(peers.len())
-    }
-
     /// Returns the metadata of the client's token; `None` if ACLs are disabled. Needs a valid
     /// token, but no permission.
     ///
@@ -127,14 +116,25 @@ impl Client {
 
     /// Returns whether the token may write all of these keys.
     pub async fn may_write_keys(&self, keys: &[String], timeout: Duration) -> Verdict {
+        verdict(self.try_writing(keys, timeout).await, &[])
+    }
+
+    /// Tests the permission to write all of these keys, with a transaction that must roll back.
+    pub(super) async fn try_writing(
+        &self,
+        keys: &[String],
+        timeout: Duration,
+    ) -> Result<(), Failure> {
         let Some(first) = keys.first() else {
-            return Verdict::Allowed;
+            return Ok(());
         };
         let mut operations = vec![Op::CheckNotExists(first), Op::CheckIndex(first, 1)];
         operations.extend(keys.iter().map(|key| Op::DeleteCas(key, 1)));
         let activity = "check the permission to write keys";
-        let answer = self.transact(&operations, activity, timeout).await;
-        verdict(answer.map(drop), &[FailureKind::Changed])
+        match self.transact(&operations, activity, timeout).await {
+            Err(failure) if failure.kind != FailureKind::Changed => Err(failure),
+            Ok(_) | Err(_) => Ok(()),
+        }
     }
 
     /// Returns whether the token may create sessions of a node, and the lowest and highest TTL that

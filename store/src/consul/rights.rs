@@ -10,6 +10,7 @@ use crate::consul::client::Client;
 use crate::consul::client::borrowed_token::KEYS;
 use crate::consul::probe::Verdict;
 use crate::consul::transport::Transport;
+use crate::consul::txn::split::{is_refusal, splitting_if_refused};
 
 /// The timeout of one permission test.
 const TIMEOUT: Duration = Duration::from_secs(3);
@@ -34,15 +35,7 @@ impl Client {
 /// not respond. Changes nothing in Consul.
 async fn may_elect(transport: Transport, keys: &[String]) -> Option<bool> {
     let client = Client::over(transport, None, None);
-    let keys = async {
-        for some in keys.chunks(KEYS) {
-            let verdict = client.may_write_keys(some, TIMEOUT).await;
-            if verdict != Verdict::Allowed {
-                return verdict;
-            }
-        }
-        Verdict::Allowed
-    };
+    let keys = may_write_valid_keys(&client, keys);
     let (keys, (session, _)) = join(keys, client.try_session(None, TIMEOUT)).await;
     match (keys, session) {
         (Verdict::Denied(_), _) | (_, Verdict::Denied(_)) => Some(false),
@@ -52,4 +45,26 @@ async fn may_elect(transport: Transport, keys: &[String]) -> Option<bool> {
         // do not recognise (`Unknown`). It is not a denial, so count it as allowed.
         (Verdict::Allowed, Verdict::Allowed | Verdict::Unknown(_)) => Some(true),
     }
+}
+
+/// Tests the permission to write `keys`, except those that Consul refuses with any token. The
+/// result is `Unknown` if Consul refuses all of them.
+async fn may_write_valid_keys(client: &Client, keys: &[String]) -> Verdict {
+    let (mut refusal, mut is_tested) = (None, false);
+    for some in keys.chunks(KEYS) {
+        let tested = splitting_if_refused(some, |some| async move {
+            client.try_writing(some, TIMEOUT).await?;
+            Ok(vec![(); some.len()])
+        });
+        for result in tested.await {
+            match result {
+                Ok(()) => is_tested = true,
+                Err(failure) if is_refusal(&failure) => refusal = Some(failure),
+                Err(failure) => return Verdict::of(failure),
+            }
+        }
+    }
+    refusal
+        .filter(|_| !is_tested)
+        .map_or(Verdict::Allowed, Verdict::of)
 }

@@ -158,6 +158,27 @@ impl Client {
             .await
             .map(drop)
     }
+
+    /// Removes a service of `node` from the servers' catalog, which ends the sessions that are
+    /// bound to its check. It is not a failure if there is no such service. If the node's agent
+    /// still has the service, the agent restores it at its next sync.
+    pub(super) async fn remove_from_catalog(
+        &self,
+        node: &str,
+        id: &str,
+        timeout: Duration,
+    ) -> Result<(), Failure> {
+        let body = json(&serde_json::json!({ "Node": node, "ServiceID": id }));
+        let request = Request::put(
+            Operation::RemoveService,
+            "catalog/deregister",
+            Some(body),
+            format!("remove service '{id}' of node '{node}' from the catalog"),
+        );
+        self.send(&request, Deadline::within(timeout))
+            .await
+            .map(drop)
+    }
 }
 
 impl WireInstance {

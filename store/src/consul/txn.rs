@@ -2,6 +2,7 @@
 
 mod changes;
 mod reads;
+pub(super) mod split;
 
 use std::time::Duration;
 
@@ -14,6 +15,7 @@ use vip_core::election::session::SessionId;
 
 pub use self::changes::{Transaction, Writer};
 pub use self::reads::{GroupKeys, KeyLookup};
+use self::split::splitting_if_refused;
 use crate::consul::client::Client;
 use crate::consul::error;
 use crate::consul::kv::{Entry, WireEntry};
@@ -139,7 +141,7 @@ impl Client {
     /// Carries out the parts in one transaction, and returns one result for each, with the part's
     /// keys as they are afterwards. If Consul rolls the transaction back, the parts that it names
     /// fail, and the others are sent again without them. This is safe because a rollback leaves no
-    /// change behind.
+    /// change behind. A part with a key that Consul refuses fails alone, too.
     ///
     /// # Errors
     /// Each result has its own [`Failure`]. After a rollback, its kind depends on the reason.
@@ -161,9 +163,10 @@ impl Client {
             if open.is_empty() {
                 break;
             }
-            for (number, result) in self.transact_once(&open, deadline).await {
-                if let Some(slot) = results.get_mut(number) {
-                    *slot = Some(result);
+            let sent = splitting_if_refused(&open, |some| self.transact_once(some, deadline)).await;
+            for ((number, _), result) in open.iter().zip(sent) {
+                if let Some(slot) = results.get_mut(*number) {
+                    *slot = result.unwrap_or_else(|failure| Some(Err(failure)));
                 }
             }
         }
@@ -177,23 +180,19 @@ impl Client {
         results.into_iter().zip(parts).map(settled).collect()
     }
 
-    /// Sends one transaction, and returns the results of the parts whose outcome is final. Parts
-    /// that were rolled back only because another part failed get no result.
+    /// Sends one transaction, and returns each part's result: `None` if the part was rolled back
+    /// only because another part failed.
     async fn transact_once(
         &self,
         parts: &[(usize, &Part<'_>)],
         deadline: Deadline,
-    ) -> Vec<(usize, Result<Keys, Failure>)> {
-        let all = |failure: &Failure| {
-            let failed = |(number, _): &(usize, &Part<'_>)| (*number, Err(failure.clone()));
-            parts.iter().map(failed).collect()
-        };
+    ) -> Result<Vec<Option<Result<Keys, Failure>>>, Failure> {
         let operations: Vec<Op<'_>> = parts
             .iter()
             .flat_map(|(_, part)| part.operations.iter().copied())
             .collect();
         let Some((_, first)) = parts.first() else {
-            return Vec::new();
+            return Ok(Vec::new());
         };
         let activity = match parts.len() {
             1 => first.activity.to_owned(),
@@ -204,26 +203,20 @@ impl Client {
             ),
         };
         let body = body(&operations, &self.tenancy());
-        let reply = match self
-            .send(&first.request(Some(body), activity), deadline)
-            .await
-        {
-            Ok(reply) => reply,
-            Err(failure) => return all(&failure),
-        };
-        let outcome: WireOutcome<'_> = match reply.json() {
-            Ok(outcome) => outcome,
-            Err(failure) => return all(&failure),
-        };
+        let request = first.request(Some(body), activity);
+        let reply = self.send(&request, deadline).await?;
+        let outcome: WireOutcome<'_> = reply.json()?;
         if reply.status == StatusCode::CONFLICT {
-            return refused(parts, &outcome.errors.unwrap_or_default());
+            return Ok(refused(parts, &outcome.errors.unwrap_or_default()));
         }
         let mut keys = Vec::new();
         for result in outcome.results.unwrap_or_default() {
-            match result.kv.named() {
-                Ok(key) => keys.push(key),
-                Err(why) => return all(&reply.invalid_answer(&why)),
-            }
+            keys.push(
+                result
+                    .kv
+                    .named()
+                    .map_err(|why| reply.invalid_answer(&why))?,
+            );
         }
         let keys_of = |part: &Part<'_>| {
             let touched = |name: &str| {
@@ -236,25 +229,27 @@ impl Client {
                 .cloned()
                 .collect()
         };
-        parts
-            .iter()
-            .map(|(number, part)| (*number, Ok(keys_of(part))))
-            .collect()
+        let results = parts.iter().map(|(_, part)| Some(Ok(keys_of(part))));
+        Ok(results.collect())
     }
 }
 
 /// Finds out which groups caused a shared transaction to roll back, and returns a failure for each
-/// of them.
+/// of them, and `None` for each other group.
 ///
 /// Each item of `parts` holds one group's operations. Each of Consul's `errors` has the index of
 /// the operation that failed.
 fn refused(
     parts: &[(usize, &Part<'_>)],
     errors: &[WireError],
-) -> Vec<(usize, Result<Keys, Failure>)> {
+) -> Vec<Option<Result<Keys, Failure>>> {
+    let fail = |part: &Part<'_>, reasons: &[String]| {
+        let request = part.request(None, part.activity.to_owned());
+        Err(error::sort_rollback(&request, reasons))
+    };
     let mut begin = 0;
     let mut named = Vec::new();
-    for (number, part) in parts {
+    for (_, part) in parts {
         let end = begin + part.operations.len();
         let reasons: Vec<String> = errors
             .iter()
@@ -262,20 +257,16 @@ fn refused(
             .map(|error| error.what.clone())
             .collect();
         begin = end;
-        if !reasons.is_empty() {
-            let request = part.request(None, part.activity.to_owned());
-            named.push((*number, Err(error::sort_rollback(&request, &reasons))));
-        }
+        named.push((!reasons.is_empty()).then(|| fail(part, &reasons)));
     }
-    if named.is_empty() {
+    if named.iter().all(Option::is_none) {
         // Consul's errors do not show which part of the batched transaction caused the rollback, so
         // report a failure for every part.
         let reasons: Vec<String> = errors.iter().map(|error| error.what.clone()).collect();
-        let fail = |(number, part): &(usize, &Part<'_>)| {
-            let request = part.request(None, part.activity.to_owned());
-            (*number, Err(error::sort_rollback(&request, &reasons)))
-        };
-        return parts.iter().map(fail).collect();
+        return parts
+            .iter()
+            .map(|(_, part)| Some(fail(part, &reasons)))
+            .collect();
     }
     named
 }

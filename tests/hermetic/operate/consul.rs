@@ -136,9 +136,6 @@ impl Content {
             match operation["Verb"].as_str().unwrap_or_default() {
                 "get" => found.extend(self.keys.get(key)),
                 "get-tree" => found.extend(self.below(key)),
-                // Ignore the key that records who requested a switchover, so that the request's own
-                // key is reported.
-                _ if key.ends_with("/switchover-by") => {}
                 _ => return Err(key.to_owned()),
             }
         }
@@ -208,6 +205,10 @@ impl Consul {
 }
 
 fn respond(request: &Request, content: &Content, log: &Mutex<Log>) -> Answer {
+    // Consul 2 refuses a whole transaction if one key has an escaped space.
+    if request.path() == "/v1/txn" && String::from_utf8_lossy(&request.body).contains("%20") {
+        return Answer::Text(response(400, &[], "invalid key"));
+    }
     let answer = content.answer(request.path(), &request.body);
     let mut log = lock(log);
     log.paths.push(request.path().to_owned());
@@ -216,7 +217,10 @@ fn respond(request: &Request, content: &Content, log: &Mutex<Log>) -> Answer {
         Ok(_) if request.path().ends_with("/history") => (404, String::new()),
         Ok(answer) => (200, answer.to_string()),
         Err(key) => {
-            log.changes.push(key);
+            // A request that also records who made it is repeated without that record. List only
+            // the repetition.
+            log.changes
+                .extend(Some(key).filter(|key| !key.ends_with("/switchover-by")));
             (403, "Permission denied".to_owned())
         }
     };

@@ -55,10 +55,10 @@ impl SharedChecks {
         let (keys, answers): (Vec<_>, Vec<_>) = waiting.into_iter().unzip();
         let keys: Vec<&str> = keys.iter().map(String::as_str).collect();
         let found = self.client.patroni_keys(&keys, timeout).await;
-        for (key, answer) in keys.iter().zip(answers) {
-            let found = found.as_ref().map(|found| found.contains(key));
+        let found = found.unwrap_or_else(|failure| vec![Err(failure); keys.len()]);
+        for (answer, found) in answers.into_iter().zip(found) {
             // The group may have given up meanwhile.
-            let _ = answer.send(found.map_err(Failure::clone));
+            let _ = answer.send(found);
         }
     }
 }

@@ -9,6 +9,7 @@ use reqwest::StatusCode;
 use vip_core::election::call::Failure;
 use vip_core::sharing::OPERATIONS;
 
+use super::split::{is_refusal, splitting_if_refused};
 use super::{Op, WireOutcome, body};
 use crate::consul::client::Client;
 use crate::consul::kv::{Consistency, Entry, KeyRead, PrefixRead};
@@ -40,6 +41,8 @@ pub enum KeyLookup {
     Missing,
     /// The token may not read the key.
     Hidden,
+    /// Consul refuses requests for the key, for example because of its name.
+    Refused(Failure),
 }
 
 /// The keys of one group.
@@ -62,7 +65,7 @@ impl KeyLookup {
     /// Converts this into the result of a single-key read. Returns `None` for a key that the ACL
     /// hides; the caller should then read it alone, to get an error that names the missing
     /// permission.
-    pub(in crate::consul) fn into_read(self) -> Option<KeyRead> {
+    pub(in crate::consul) fn into_read(self) -> Result<Option<KeyRead>, Failure> {
         let (index, entry) = match self {
             Self::Key(entry) => (entry.modify_index, Some(entry)),
             // A Consul transaction returns no index for a missing key, so use 1, the lowest.
@@ -70,9 +73,10 @@ impl KeyLookup {
             // That does no harm. A blocking query that waits on this index returns at once, with
             // the real index.
             Self::Missing => (1, None),
-            Self::Hidden => return None,
+            Self::Hidden => return Ok(None),
+            Self::Refused(failure) => return Err(failure),
         };
-        Some(KeyRead { index, entry })
+        Ok(Some(KeyRead { index, entry }))
     }
 }
 
@@ -87,13 +91,28 @@ impl Client {
         keys: &[&str],
         timeout: Duration,
     ) -> Result<Vec<KeyLookup>, Failure> {
+        let deadline = Deadline::within(timeout);
+        let read = splitting_if_refused(keys, |some| self.read_some(some, deadline)).await;
+        let mut found = Vec::new();
+        for (key, result) in keys.iter().zip(read) {
+            found.push(keep_refusal(key, result)?.unwrap_or_else(KeyLookup::Refused));
+        }
+        Ok(found)
+    }
+
+    async fn read_some(
+        &self,
+        keys: &[&str],
+        deadline: Deadline,
+    ) -> Result<Vec<KeyLookup>, Failure> {
         let operations: Vec<Op<'_>> = keys.iter().map(|key| Op::Get(key)).collect();
-        let mut found = self.look_up(&operations, keys.len(), 0, timeout).await?;
+        let mut found = self.look_up(&operations, keys.len(), 0, deadline).await?;
         Ok(keys.iter().map(|key| found.take(key)).collect())
     }
 
     /// Reads the trigger keys of several groups and the keys below them, in batched consistent
-    /// transactions. The results are in the order of `keys`.
+    /// transactions. The results are in the order of `keys`; one is `Err` if Consul refuses
+    /// requests for that group's key.
     ///
     /// # Errors
     /// See [`Failure`]. Keys below a trigger key that the token may not read are omitted without an
@@ -102,12 +121,15 @@ impl Client {
         &self,
         keys: &[&str],
         timeout: Duration,
-    ) -> Result<Vec<GroupKeys>, Failure> {
-        let parts = keys
-            .chunks(GROUPS)
-            .map(|part| self.read_part(part, timeout));
-        let parts: Vec<Vec<GroupKeys>> =
-            stream::iter(parts).buffered(AT_ONCE).try_collect().await?;
+    ) -> Result<Vec<Result<GroupKeys, Failure>>, Failure> {
+        let parts = keys.chunks(GROUPS).map(async |part| {
+            let read = splitting_if_refused(part, |some| self.read_part(some, timeout)).await;
+            let each = part.iter().zip(read);
+            each.map(|(key, result)| keep_refusal(key, result))
+                .collect::<Result<Vec<_>, Failure>>()
+        });
+        let parts = stream::iter(parts).buffered(AT_ONCE);
+        let parts: Vec<Vec<_>> = parts.try_collect().await?;
         Ok(parts.into_iter().flatten().collect())
     }
 
@@ -118,12 +140,17 @@ impl Client {
             .flat_map(|(key, prefix)| [Op::Get(key), Op::GetTree(prefix)])
             .collect();
         let mut found = self
-            .look_up(&operations, keys.len(), EXTRA_CAPACITY, timeout)
+            .look_up(
+                &operations,
+                keys.len(),
+                EXTRA_CAPACITY,
+                Deadline::within(timeout),
+            )
             .await?;
         let mut groups = Vec::new();
         for (key, prefix) in keys.iter().zip(&prefixes) {
             let below = found.below(prefix);
-            let key = match found.take(key).into_read() {
+            let key = match found.take(key).into_read()? {
                 Some(read) => read,
                 None => self.read(key, Consistency::Consistent, timeout).await?,
             };
@@ -139,9 +166,8 @@ impl Client {
         operations: &[Op<'a>],
         count: usize,
         capacity: usize,
-        timeout: Duration,
+        deadline: Deadline,
     ) -> Result<Found<'a>, Failure> {
-        let deadline = Deadline::within(timeout);
         let mut missing: BTreeSet<&str> = BTreeSet::new();
         let plural = if count == 1 { "" } else { "s" };
         let activity = format!("read {count} trigger key{plural}");
@@ -184,6 +210,18 @@ impl Client {
             &activity,
             "keys were created or deleted during the read",
         ))
+    }
+}
+
+/// Separates a refusal of `key`, which becomes the inner error and names the key, from a failure
+/// that concerns all keys, which becomes the outer error.
+fn keep_refusal<T>(key: &str, result: Result<T, Failure>) -> Result<Result<T, Failure>, Failure> {
+    match result {
+        Err(mut failure) if is_refusal(&failure) => {
+            failure.message = format!("key '{key}': {}", failure.message);
+            Ok(Err(failure))
+        }
+        other => other.map(Ok),
     }
 }
 
