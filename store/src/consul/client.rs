@@ -56,6 +56,8 @@ struct Shared {
     answered_from: Mutex<Option<SocketAddr>>,
     /// When a connection was last refused or broke, by the label of its endpoint.
     interruptions: Mutex<BTreeMap<String, Instant>>,
+    /// When Consul last refused to show its raft configuration.
+    raft_configuration_denied_at: Mutex<Option<Instant>>,
     /// The dedicated thread that sends all requests; `None` if they are sent from the caller's
     /// thread.
     thread: Option<RuntimeThread>,
@@ -85,6 +87,7 @@ impl Client {
                 token_reloads: ReloadRequests::default(),
                 answered_from: Mutex::default(),
                 interruptions: Mutex::default(),
+                raft_configuration_denied_at: Mutex::default(),
                 thread,
             }),
             only: None,
@@ -166,6 +169,10 @@ impl Client {
             Some(only) => interruptions.get(only).copied(),
             None => interruptions.values().max().copied(),
         }
+    }
+
+    pub(super) fn raft_configuration_denied_at(&self) -> &Mutex<Option<Instant>> {
+        &self.shared.raft_configuration_denied_at
     }
 
     /// Returns false if this client is restricted to an endpoint that is no longer configured.
