@@ -5,7 +5,7 @@ use vip_store::entries::host_drain_key;
 use vip_store::text::shell_word;
 
 use super::group::inspect::REQUEST_TIMEOUT;
-use super::group::view::{HostRole, groups_where};
+use super::group::view::{GroupView, HostRole, groups_where};
 use super::{Error, Operator, refuse, text};
 use crate::wording;
 
@@ -13,9 +13,16 @@ impl<S: Admin> Operator<'_, S> {
     /// Removes `host` and its drain key from each group in which the host is known but offline.
     pub(super) async fn retire(&self, host: &str) -> Result<(), Error> {
         let (views, _) = self.inspector.read_views(self.groups).await?;
+        let now = match self.remove_leftover_records(host, &views).await {
+            true => self.views(self.groups).await?,
+            false => Vec::new(),
+        };
+        let is_missing = |view: &GroupView| role(view, host) == Some(HostRole::Missing);
         let missed = groups_where(&views, |view| {
-            view.host(host)
-                .is_some_and(|shown| shown.role == HostRole::Missing)
+            is_missing(view)
+                || now
+                    .iter()
+                    .any(|now| now.group == view.group && is_missing(now))
         });
         if missed.is_empty() {
             let known = refuse::resume(&views, host);
@@ -42,4 +49,34 @@ impl<S: Admin> Operator<'_, S> {
         }
         Ok(())
     }
+
+    /// Removes the status records that the daemon of `host` has left in the store, as it does if
+    /// its Consul agent has no token. Returns whether one of them showed the daemon as alive.
+    ///
+    /// Such a record is left over if the host has no session and gives no reason for that, as a
+    /// running daemon would. Failures are ignored, because an operator's token need not allow the
+    /// removal.
+    async fn remove_leftover_records(&self, host: &str, views: &[GroupView]) -> bool {
+        let has_no_session = |view: &&GroupView| {
+            matches!(
+                role(view, host),
+                None | Some(HostRole::Absent | HostRole::Missing)
+            )
+        };
+        let groups = groups_where(views, has_no_session);
+        let records = self.store().list_daemons(REQUEST_TIMEOUT).await;
+        let mut was_alive = false;
+        for record in records.unwrap_or_default() {
+            let is_named = |group: &&str| record.host_of(group).is_some_and(|(of, _)| of == host);
+            if groups.iter().any(is_named) && (!record.alive || record.not_leading.is_none()) {
+                let removed = self.store().remove_daemon(&record, REQUEST_TIMEOUT).await;
+                was_alive |= record.alive && removed.is_ok();
+            }
+        }
+        was_alive
+    }
+}
+
+fn role(view: &GroupView, host: &str) -> Option<HostRole> {
+    view.host(host).map(|shown| shown.role)
 }

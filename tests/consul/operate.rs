@@ -4,9 +4,9 @@
 use std::process::Output;
 
 use libtest_mimic::Trial;
-use serde_json::Value;
+use serde_json::{Value, json};
 
-use crate::acl::token_for;
+use crate::acl::{token_for, token_of};
 use crate::agent::{Agent, Ports, eventually};
 use crate::daemon::Site;
 use crate::security::acl_agent;
@@ -27,6 +27,14 @@ pub(crate) fn trials() -> Vec<Trial> {
         trial(
             "command_without_permission_is_refused_and_names_missing_rule",
             without_the_right_it_is_named,
+        ),
+        trial(
+            "switchover_needs_write_access_only_to_the_request_key",
+            switchover_with_narrow_token,
+        ),
+        trial(
+            "retire_removes_service_that_a_stopped_daemon_has_left_in_the_catalog",
+            retire_removes_leftover_service,
         ),
         trial(
             "commands_operate_on_several_groups_at_once",
@@ -106,6 +114,72 @@ fn refused(output: &Output, why: &str) {
     assert_eq!(output.status.code(), Some(1), "{output:?}");
     let printed = text(&output.stderr);
     assert!(printed.contains(why), "{why}:\n{printed}");
+}
+
+async fn switchover_with_narrow_token() {
+    let place = Place::new();
+    let (one, two) = (place.host("host1"), place.host("host2"));
+    let first = one.start();
+    first.wait_for_log("LOCK ACQUIRED", 1);
+    let _second = two.start();
+    place.stands("host2");
+    let reads = ["key", "session", "node", "service"]
+        .map(|kind| format!(r#"{kind}_prefix "" {{ policy = "read" }}"#));
+    let write = format!(r#"key "{KEY}/switchover" {{ policy = "write" }}"#);
+    let policy = json!({"Name": "narrow", "Rules": format!("{}\n{write}", reads.join("\n"))});
+    let Place { agent, root, .. } = &place;
+    agent.request_as(root, "PUT", "acl/policy", &policy.to_string());
+    let operator = Site::elsewhere(KEY)
+        .flag(&format!("--addr={}", agent.url()))
+        .variable("CONSUL_HTTP_TOKEN", &token_of(agent, root, "narrow"));
+    let requester = format!("kv/{KEY}/switchover-by?raw");
+
+    done(&operator.output(&["switchover", "host2"]));
+    assert_eq!(place.holder(), "host2");
+    assert_eq!(place.get(&requester), "");
+    done(&place.elsewhere().output(&["switchover", "host1"]));
+    assert!(place.get(&requester).contains('@'));
+}
+
+/// An agent without a token leaves the service in the catalog, with its check's last state. Here,
+/// the services belong to nodes without an agent, which has the same effect.
+async fn retire_removes_leftover_service() {
+    let place = Place::new();
+    let one = place.host("host1");
+    let first = one.start();
+    first.wait_for_log("LOCK ACQUIRED", 1);
+    let put = |path: &str, body: Value| {
+        let body = body.to_string();
+        place.agent.request_as(&place.root, "PUT", path, &body)
+    };
+    for (host, status, why, is_gone) in [
+        ("stopped", "passing", "", true),
+        ("crashed", "critical", "disk full", true),
+        ("unfit", "passing", "disk full", false),
+        // This daemon's service has a session of another group bound to it.
+        ("shared", "passing", "", false),
+    ] {
+        let id = format!("vip-elector/{KEY}/{host}");
+        let check = format!("service:{id}");
+        let service = json!({
+            "Node": host, "Address": "192.0.2.1",
+            "Service": {"ID": id, "Service": "vip-elector", "Tags": ["leader"], "Meta": {"why": why}},
+            "Check": {"CheckID": check, "Name": "n", "ServiceID": id, "Status": status},
+        });
+        put("catalog/register", service);
+        put(&format!("kv/{KEY}/hosts/{host}"), json!({}));
+        if host == "shared" {
+            let session = json!({"Node": host, "NodeChecks": [], "ServiceChecks": [{"ID": check}]});
+            assert!(put("session/create", session).contains("ID"));
+        }
+        let output = place.elsewhere().output(&["retire", host]);
+        match is_gone {
+            true => assert!(done(&output).contains("is retired")),
+            false => refused(&output, "still appears to be running"),
+        }
+        let listed = place.get("catalog/service/vip-elector");
+        assert_eq!(listed.contains(&id), !is_gone, "{listed}");
+    }
 }
 
 async fn a_group_is_operated_from_elsewhere() {

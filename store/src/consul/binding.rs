@@ -157,8 +157,9 @@ impl ConsulGroup {
                 .await
                 .map(done),
             Call::DeregisterLivenessCheck => {
-                let liveness = self.liveness()?;
-                liveness.deregister(&self.client, timeout).await.map(done)
+                let (home, liveness) = (self.home(), self.liveness()?);
+                let removed = liveness.deregister(&self.client, home.as_deref(), timeout);
+                removed.await.map(done)
             }
             Call::WatchGroup { index } => self.watch_group(index, timeout).await.map(Answer::Group),
             Call::Depose(id) => self.client.depose_session(&id, timeout).await.map(done),

@@ -299,10 +299,11 @@ impl Liveness {
     }
 
     /// Deregisters this group's liveness service, and any services adopted from the previous
-    /// process.
+    /// process. `home` is the agent's node, if it is known.
     pub(super) async fn deregister(
         &self,
         client: &Client,
+        home: Option<&str>,
         timeout: Duration,
     ) -> Result<(), Failure> {
         let deadline = Deadline::within(timeout);
@@ -319,7 +320,7 @@ impl Liveness {
             {
                 self.register_again(agent, deadline).await;
             }
-            self.remove_from(agent, deadline).await?;
+            self.remove_from(agent, home, deadline).await?;
             // A denied request may have caused the token to be reloaded. In that case, repeat both
             // steps with the new token.
             if agent.token() == token {
@@ -330,9 +331,29 @@ impl Liveness {
         Ok(())
     }
 
-    async fn remove_from(&self, agent: &Client, deadline: Deadline) -> Result<(), Failure> {
+    /// Removes the services from `agent`, and from the catalog's entry for `node`, that agent's
+    /// node.
+    ///
+    /// From Consul 1.15 on, an agent removes a service from the catalog with its own token. Without
+    /// one, it reports success, but the catalog keeps the service, and shows its check as passing.
+    async fn remove_from(
+        &self,
+        agent: &Client,
+        node: Option<&str>,
+        deadline: Deadline,
+    ) -> Result<(), Failure> {
         for (service, _) in self.services() {
             agent.deregister_service(&service, deadline.left()).await?;
+        }
+        let Some(node) = node else { return Ok(()) };
+        for (service, check) in self.services() {
+            // Look first, because the agent logs an error for the removal of an unknown service.
+            let listed = agent.check(&check, Some(node), deadline.left()).await?;
+            if listed.is_some() {
+                agent
+                    .remove_from_catalog(node, &service, deadline.left())
+                    .await?;
+            }
         }
         Ok(())
     }
@@ -365,7 +386,7 @@ impl Liveness {
         if let (Some(home), Some(node)) = (home, &node)
             && home != node
         {
-            self.remove_from(agent, deadline).await?;
+            self.remove_from(agent, Some(node), deadline).await?;
             return Err(unavailable(
                 &format!("register service '{}'", self.service),
                 format!(

@@ -199,6 +199,43 @@ async fn update_of_role_tag_is_postponed_while_consul_servers_are_slow() {
     assert_eq!(*tags.lock().unwrap(), ["standby", "leader"]);
 }
 
+/// From Consul 1.15 on, an agent without a token reports that it has deregistered a service, but
+/// leaves it in the catalog.
+#[tokio::test]
+async fn deregistration_removes_service_from_catalog_if_agent_has_left_it_there() {
+    for has_token in [false, true] {
+        let removals = Arc::new(Mutex::new(Vec::<serde_json::Value>::new()));
+        let seen = Arc::clone(&removals);
+        let script = move |line: &str, body: &[u8]| {
+            let check = r#"{"CheckID":"service:vip-elector/a/k/host1","Node":"n1","Status":"passing","ServiceID":"","Output":"","Notes":""}"#;
+            if line.contains("/agent/checks") {
+                return answer(200, &format!(r#"{{"c":{check}}}"#));
+            } else if line.contains("/health/node/n1") && !has_token {
+                return answer(200, &format!("[{check}]"));
+            } else if line.contains("/catalog/deregister") {
+                lock(&seen).push(serde_json::from_slice(body).unwrap());
+            }
+            answer(200, "[]")
+        };
+        let server = Server::start(Behavior::By(Arc::new(script)));
+        let settings = BindingSettings {
+            liveness_ttl: Some(GENEROUS),
+            ..settings()
+        };
+        let client = Client::new(&access(&[server.url()])).unwrap();
+        let group = ConsulGroup::new(client, settings, Published::default());
+        for call in [
+            Call::RegisterLivenessCheck { leads: true },
+            Call::DeregisterLivenessCheck,
+        ] {
+            group.call(call, GENEROUS).await.unwrap();
+        }
+        let removal = serde_json::json!({"Node": "n1", "ServiceID": "vip-elector/a/k/host1"});
+        let expected = Vec::from_iter((!has_token).then_some(removal));
+        assert_eq!(*lock(&removals), expected);
+    }
+}
+
 fn binding(server: &Server) -> ConsulGroup {
     ConsulGroup::new(
         Client::new(&access(&[server.url()])).unwrap(),
