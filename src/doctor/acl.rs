@@ -11,6 +11,7 @@ use vip_store::access::StoreKind;
 use vip_store::admin::LIVENESS_SERVICE;
 use vip_store::consul::rule::Rule;
 use vip_store::entries::HOST_DRAINS;
+use vip_store::etcd::probe::patroni_siblings;
 
 use crate::config::{CheckMode, Config};
 
@@ -18,7 +19,7 @@ use crate::config::{CheckMode, Config};
 /// `consul acl policy create -rules -` reads. For etcd, returns the shell commands that create a
 /// role.
 ///
-/// Only the necessary rules are included, each with a comment that states its purpose.
+/// Each rule has a comment that states its purpose.
 pub fn policy(config: &Config) -> String {
     if let (Some(follow), Some(group)) = (&config.follow, config.groups.first()) {
         return follow::permissions(config.store, follow.params.source, &group.trigger_key);
@@ -32,15 +33,16 @@ pub fn policy(config: &Config) -> String {
         return format!("{note}{}", etcd::role(config));
     }
     let mut text = String::from(HEADER);
-    for need in required_rules(config) {
+    let mut rules = required_rules(config);
+    let mut further = diagnosis_rules(config);
+    further.retain(|more| rules.iter().all(|need| need.rule != more.rule));
+    rules.append(&mut further);
+    for need in rules {
         text.push('\n');
         for line in [need.purpose, need.without].concat().lines() {
             text.push_str(&format!("# {line}\n"));
         }
         text.push_str(&format!("{}\n", need.rule));
-    }
-    if has_liveness_check(config) {
-        text.push_str(AGENT_TOKEN);
     }
     text
 }
@@ -58,14 +60,6 @@ const PRIVATE_ETCD_GUARD: &str = "\
 # The commands below are for an etcd of your own.
 : \"${ETCDCTL_ENDPOINTS:?the private etcd needs no role, so nothing was changed; for another etcd, set this variable}\"
 
-";
-
-/// A note for the policy about the Consul agent's own token; see
-/// <https://github.com/hashicorp/consul/pull/16097>.
-const AGENT_TOKEN: &str = "
-# Consul 1.15 and later deregister services with the agent's token (acl.tokens.agent), not with vip-elector's.
-# That token needs write access to the agent's node: create it with `consul acl token create -node-identity`.
-# Otherwise Consul still lists the service vip-elector after the daemon stops.
 ";
 
 /// An ACL rule that the daemon's token needs, with its explanation.
@@ -142,6 +136,35 @@ pub(super) fn required_rules(config: &Config) -> Vec<RequiredRule> {
         ));
     }
     required_rules
+}
+
+/// Returns the rules that only make the diagnosis complete. `doctor` does not warn about a token
+/// that lacks them.
+fn diagnosis_rules(config: &Config) -> Vec<RequiredRule> {
+    let mut rules = vec![
+        RequiredRule::feature(
+            Rule::read("agent_prefix", ""),
+            "Optional: the agent's settings. ",
+            "Without this rule, doctor cannot check leave_on_terminate\n\
+             or a check's interval.",
+        ),
+        RequiredRule::feature(
+            Rule::READ_OPERATOR,
+            "Optional: which of Consul's servers vote. ",
+            "Without this rule, every server except a read replica\n\
+             is assumed to count towards the quorum.",
+        ),
+    ];
+    let keys = config.groups.iter().map(|group| &group.trigger_key);
+    for key in keys.filter_map(|key| patroni_siblings(key)).flatten() {
+        rules.push(RequiredRule::feature(
+            Rule::read("key", key),
+            "Optional: a key that Patroni would have here. ",
+            "Without this rule, Patroni's leader key is not\n\
+             recognised while Patroni is stopped.",
+        ));
+    }
+    rules
 }
 
 const NO_LEADER: &str = "Without this rule, no host can become the leader.";

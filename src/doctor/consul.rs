@@ -9,7 +9,6 @@ use vip_core::election::cause::Cause;
 use vip_core::election::health::Health;
 use vip_store::admin::{Check, CheckState};
 use vip_store::consul::probe::{AgentSettings, CheckSettings, Token, Verdict};
-use vip_store::consul::rule::Rule;
 use vip_store::consul::{GOES_WITHOUT_TOKEN, refused_check};
 
 use super::agent;
@@ -144,8 +143,6 @@ pub(crate) struct Requirements {
     /// The limit on Consul's response time. If Consul is slower, a leader cannot renew its lease in
     /// time.
     pub max_response_time: Duration,
-    /// Whether the daemon registers a service with a liveness check.
-    pub has_liveness_check: bool,
 }
 
 /// `doctor` warns if a Consul health check can take longer than this to detect a failure. A failed
@@ -188,29 +185,6 @@ pub(super) fn evaluate(facts: &ConsulFacts, wanted: &Requirements, findings: &mu
         evaluate_check(id, check, facts, findings);
     }
     evaluate_maintenance(&facts.maintenance, findings);
-    if wanted.has_liveness_check {
-        evaluate_deregistration(facts, findings);
-    }
-}
-
-/// Reminds the operator that, from Consul 1.15 on, the agent's own ACL token needs permission to
-/// deregister the daemon's service. No API request can verify that permission.
-fn evaluate_deregistration(facts: &ConsulFacts, findings: &mut Findings) {
-    let agent = facts.agent.as_ref().ok();
-    let is_older = agent.is_some_and(|agent| is_before_1_15(&agent.version));
-    if matches!(facts.token, Ok(Some(_))) && !is_older {
-        let rule = Rule::write("node", agent.map_or("NODE", |agent| &agent.node));
-        findings.unknown(
-            Subject::Agent,
-            "cannot check the Consul agent's own token, which Consul 1.15 and later use to deregister the service vip-elector",
-            format!("check that acl.tokens.agent has {rule}; otherwise Consul still lists the service after the daemon stops"),
-        );
-    }
-}
-
-fn is_before_1_15(version: &str) -> bool {
-    let mut numbers = version.split('.').map(str::parse::<u32>);
-    numbers.next() == Some(Ok(1)) && matches!(numbers.next(), Some(Ok(..15)))
 }
 
 fn evaluate_endpoint(
@@ -367,7 +341,7 @@ fn evaluate_agent(agent: &Result<AgentSettings, Failure>, findings: &mut Finding
         Err(failure) => {
             let remedy = "check manually that leave_on_terminate is false in the Consul agent's configuration";
             let note = match failure.kind == FailureKind::Denied {
-                true => "; only doctor needs this rule, unless `vip-elector acl-policy` prints it",
+                true => ", or add the rule so that doctor can check it",
                 false => "",
             };
             return findings.unknown(Subject::Agent, failure, format!("{remedy}{note}"));

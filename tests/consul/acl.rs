@@ -300,7 +300,9 @@ fn policy(site: &Site) -> String {
     String::from_utf8(printed.stdout).unwrap()
 }
 
+/// Returns the rules that the daemon needs, without the optional ones that follow them.
 fn rules(policy: &str) -> Vec<String> {
+    let policy = policy.split("# Optional").next().unwrap();
     let rule = |line: &&str| !line.is_empty() && !line.starts_with('#');
     policy.lines().filter(rule).map(str::to_owned).collect()
 }

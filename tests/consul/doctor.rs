@@ -91,7 +91,10 @@ async fn rights() {
     let printed = checked().output(&["acl-policy"]).stdout;
     let printed = String::from_utf8(printed).unwrap();
     let is_rule = |line: &&str| !line.is_empty() && !line.starts_with('#');
-    let rules: Vec<&str> = printed.lines().filter(is_rule).collect();
+    let (required, optional) = printed.split_once("# Optional").unwrap();
+    let rules: Vec<&str> = required.lines().filter(is_rule).collect();
+    let optional = optional.lines().skip(1).filter(is_rule);
+    let all = Vec::from_iter(rules.iter().copied().chain(optional));
     assert!(rules.len() > 4, "{printed}");
     let with = |name: &str, rules: &[&str]| {
         let policy = json!({ "Name": name, "Rules": rules.join("\n") });
@@ -99,9 +102,13 @@ async fn rights() {
         let token = token_of(&agent, &root, name);
         checked().variable("CONSUL_HTTP_TOKEN", &token)
     };
-    let everything = with("all", &rules);
     let before = state(&agent, &root);
-    let found = Found::by(&everything);
+    let complete = Found::by(&with("all", &all));
+    for about in ["acl", "agent", "lock", "servers", "token"] {
+        assert_eq!(complete.of("unknown", about), [""; 0]);
+    }
+    let found = Found::by(&with("required", &rules));
+    assert_eq!(found.of("warning", "acl"), [""; 0]);
     for rule in &rules {
         assert!(
             found.of("ok", "acl").contains(rule),
@@ -110,10 +117,8 @@ async fn rights() {
         );
     }
     found.has("ok", "token", "the token is valid");
-    // The printed policy does not allow reading the agent's configuration.
+    // Only an optional rule allows reading the agent's configuration.
     found.has("unknown", "agent", "Permission denied");
-    found.has("unknown", "agent", "Consul 1.15 and later");
-    assert!(printed.contains("acl.tokens.agent"), "{printed}");
     found.has("ok", "ttl", "range of 10s to 24h");
     for (number, missing) in rules.iter().enumerate() {
         let rest: Vec<_> = rules

@@ -236,7 +236,8 @@ async fn hidden() {
         .unwrap();
     let site = at(&agent, Site::new(KEY, "a"));
     let rules = String::from_utf8(site.output(&["acl-policy"]).stdout).unwrap();
-    let policy = json!({ "Name": "p", "Rules": rules });
+    let (required, _) = rules.split_once("# Optional").unwrap();
+    let policy = json!({ "Name": "p", "Rules": required });
     agent.request_as(&root, "PUT", "acl/policy", &policy.to_string());
     let site = site.more(&format!(
         "consul-token: \"{}\"\n",

@@ -77,7 +77,6 @@ fn checked(check: Checked) -> Vec<(String, Checked)> {
 fn bad(facts: &ConsulFacts) -> Vec<Bad> {
     let wanted = Requirements {
         ttls: [Duration::from_secs(10)].into(),
-        has_liveness_check: false,
         max_response_time: Duration::from_millis(600),
     };
     tests::bad(|findings| evaluate(facts, &wanted, findings))
@@ -370,16 +369,6 @@ fn node_maintenance_is_reported_with_its_reason() {
         ..good()
     };
     assert_alone(&bad(&node), Level::Warning, "maintenance", "new disks");
-}
-
-#[test]
-fn consul_versions_before_1_15_are_recognised() {
-    assert!(["1.8.7", "1.14.11+ent"].into_iter().all(is_before_1_15));
-    assert!(
-        !["1.15.0", "1.22.1", "2.0.0", ""]
-            .into_iter()
-            .any(is_before_1_15)
-    );
 }
 
 /// Returns the subjects of all warnings and problems.

@@ -34,7 +34,6 @@ pub(super) fn evaluate(
             let wanted = Requirements {
                 ttls: BTreeSet::from_iter(groups().map(|group| group.session.ttl)),
                 max_response_time: longest_answer,
-                has_liveness_check: groups().any(|group| group.liveness_ttl.is_some()),
             };
             consul::evaluate(facts, &wanted, findings);
             if let Some(startup) = &facts.agent_startup {

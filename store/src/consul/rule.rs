@@ -11,6 +11,13 @@ pub struct Rule {
 }
 
 impl Rule {
+    /// The rule that allows reading the raft configuration. Its resource has no names.
+    pub const READ_OPERATOR: Self = Self {
+        resource: "operator",
+        name: String::new(),
+        access: "read",
+    };
+
     /// Returns a rule that allows reading. The kind of `resource` decides whether `name` is a full
     /// name or a prefix.
     pub fn read(resource: &'static str, name: impl Into<String>) -> Self {
@@ -47,6 +54,9 @@ impl fmt::Display for Rule {
             name,
             access,
         } = self;
+        if *self == Self::READ_OPERATOR {
+            return write!(f, "{resource} = \"{access}\"");
+        }
         let name = name.replace('\\', "\\\\").replace('"', "\\\"");
         write!(f, "{resource} \"{name}\" {{ policy = \"{access}\" }}")
     }

@@ -35,7 +35,8 @@ fn manual_lists_every_consul_acl_rule_to_add_when_migrating_from_the_go_version(
     // A token made for the Go version of vip-elector can already write sessions and its group's
     // keys.
     let is_granted = |rule: &str| rule.starts_with("session") || rule.contains("service/db/leader");
-    let rules = policy.lines().filter(|line| line.ends_with('}'));
+    let required = policy.split("# Optional").next().unwrap();
+    let rules = required.lines().filter(|line| line.ends_with('}'));
     let lacking = Vec::from_iter(rules.filter(|rule| !is_granted(rule)));
     assert_eq!(lacking.len(), 4, "{lacking:?}");
     for rule in lacking {
