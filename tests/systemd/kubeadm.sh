@@ -91,7 +91,9 @@ case $* in
     ask --cacert ca.crt https://$vip:6443/readyz
     tar -cf /srv/api/certs {.,etcd}/ca.{crt,key}
     ;;
-  "join $vip:6443 --control-plane "*)
+  'join --config '*)
+    grep -q "apiServerEndpoint: $vip:6443" "$3"
+    grep -q '^controlPlane:' "$3"
     ask --insecure https://$vip:6443/certs | tar -x
     certs all
     id=$(member add "{\"peerURLs\": [\"https://$own:2380\"], \"isLearner\": true}" |

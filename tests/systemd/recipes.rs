@@ -115,7 +115,22 @@ fn postgres(hosts: &Hosts) -> Outcome {
         "pg_lsclusters --no-header",
         "... main 5432 down ...",
     )?;
+    // A copy that fails must leave the data alone, and so must one on the primary.
+    hosts.everywhere("cd /var/lib/postgresql/*/main; echo kept >$(hostname)")?;
+    let data = "cat /var/lib/postgresql/*/main/$(hostname)";
+    hosts.run("web1", "ip route add unreachable 192.168.227.200")?;
+    for host in ["web1", "web2"] {
+        assert!(hosts.run(host, "pg-copy").is_err());
+        hosts.shows(host, data, "kept")?;
+    }
+    hosts.run("web1", "ip route del unreachable 192.168.227.200")?;
     hosts.run_blocks(copy)?;
+    hosts.shows("web1", "cat /var/lib/postgresql/*/main.old-*/web1", "kept")?;
+    hosts.shows(
+        "web1",
+        "grep -c secret /usr/local/sbin/pg-copy || true",
+        "0",
+    )?;
     // A delayed hook from an older term must not promote the server either.
     is_not_promoted(1)?;
     hosts.cut_off("web2")?;
