@@ -16,6 +16,9 @@ pub(super) struct ServiceFacts {
     pub(super) unreadable_files: Option<Vec<(&'static str, String, Obstacle)>>,
     /// Whether the unit has `Restart=no`, so that `vip-elector-renew` cannot replace its process.
     pub(super) never_restarts: bool,
+    /// Whether hooks are configured and the unit has `KillMode=control-group`, with which systemd
+    /// sends SIGTERM to a running hook when the unit stops.
+    pub(super) kills_hooks: bool,
     pub(super) ties: Vec<StoreDependency>,
 }
 
@@ -69,6 +72,21 @@ pub(super) fn evaluate(facts: &ServiceFacts, findings: &mut Findings) {
             ),
             format!(
                 "run `systemctl edit {}`, and set Restart=always under [Service]",
+                shell_word(unit)
+            ),
+        );
+    }
+    if let Ok(Some((unit, _))) = &facts.unit
+        && facts.kills_hooks
+    {
+        findings.warning(
+            Subject::Service,
+            format!(
+                "{unit} has KillMode=control-group, so stopping the unit can kill a hook before \
+                 it has finished"
+            ),
+            format!(
+                "run `systemctl edit {}`, and set KillMode=mixed under [Service]",
                 shell_word(unit)
             ),
         );

@@ -11,7 +11,7 @@ pub(crate) const DAEMONS: [&str; 3] = [
 
 const PROPERTIES: &str = "--property=Id,LoadState,ActiveState,SubState,UnitFileState,WantedBy,Result,StatusText,NRestarts,MainPID,\
      ExecMainStartTimestampMonotonic,ExecStart,User,Group,DynamicUser,SupplementaryGroups,AmbientCapabilities,ProtectHome,PrivateTmp,\
-     Requires,BindsTo,PartOf,ConsistsOf,Restart,Environment";
+     Requires,BindsTo,PartOf,ConsistsOf,Restart,KillMode,Environment";
 
 /// What `systemctl show` prints about a unit: one property on each line.
 pub(crate) struct Unit(pub(crate) String);

@@ -19,6 +19,10 @@ pub(crate) fn trials() -> Vec<Trial> {
             "reload_is_reported_to_systemd_and_refused_reload_changes_nothing",
             reloads,
         ),
+        trial(
+            "stop_lets_running_hook_finish_and_doctor_reports_unit_that_would_not",
+            waits_for_hook,
+        ),
     ]
 }
 
@@ -67,6 +71,35 @@ fn lives(site: &Site) -> Outcome {
     let session = session.and_then(|line| line.split_whitespace().nth(1));
     assert_eq!(session, Some("-"), "the lock stays behind: {key}");
     assert!(site.run(&["test", "-e", "/run/vip-elector/"]).is_err());
+    Ok(())
+}
+
+fn waits_for_hook(site: &Site) -> Outcome {
+    let configure = |options| site.group("/etc/vip-manager.yml", KEY, VIP, options);
+    let is_reported = || {
+        let output = site.run(&["sh", "-c", "vip-elector doctor 2>&1 || true"]);
+        output.map(|output| output.contains("KillMode=mixed"))
+    };
+    configure("vip-elector:\n  on-leader: echo hook began; sleep 3; echo hook ended\n")?;
+    site.systemctl(&["start", UNIT])?;
+    site.wait_for_entry(UNIT, "hook began", 1)?;
+    site.systemctl(&["stop", UNIT])?;
+    site.wait_for_entry(UNIT, "hook ended", 1)?;
+
+    site.systemctl(&["start", UNIT])?;
+    assert!(!is_reported()?);
+    site.drop_in(UNIT, "[Service]\nKillMode=control-group\n")?;
+    assert!(is_reported()?);
+    configure("")?;
+    site.systemctl(&["reload", UNIT])?;
+    assert!(!is_reported()?);
+
+    for template in ["vip-elector@", "vip-elector-follow@"] {
+        let file = format!("{template}.service");
+        site.install(&file, &file)?;
+        let instance = format!("{template}any.service");
+        assert_eq!(site.property(&instance, "KillMode")?, "mixed");
+    }
     Ok(())
 }
 

@@ -58,6 +58,8 @@ pub(in crate::doctor) fn gather(config: &Config, host: &host::HostFacts) -> Serv
     let units = known.into_iter().chain(&companion);
     ServiceFacts {
         never_restarts: known.is_some_and(|unit| unit.get("Restart") == "no"),
+        kills_hooks: config.hooks.has_any()
+            && known.is_some_and(|unit| unit.get("KillMode") == "control-group"),
         ties: units.flat_map(Unit::ties).collect(),
         unit: unit.map(|unit| unit.map(|found| (found.get("Id").to_owned(), found.is_enabled()))),
         unreadable_files: closed_files,
