@@ -1,10 +1,11 @@
 //! Driver: the `init` command, which turns its flags into a `.join` file for each machine.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::net::IpAddr;
 use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
 use std::path::{Path, PathBuf};
+use std::time::UNIX_EPOCH;
 
 use anyhow::Context;
 
@@ -43,6 +44,7 @@ pub(super) fn run(flags: &Init) -> anyhow::Result<()> {
     // the `site.json` that `--update` loaded.
     site.format = FORMAT;
     site.assign_ports();
+    record_host_changes(&mut site, flags);
     problems.extend(init_changes::make_all(&mut site, flags));
 
     let mut written = vec![
@@ -103,6 +105,7 @@ fn new_site(etcd_port: u16) -> anyhow::Result<(Site, KeyPair)> {
         etcd_port,
         machines: Vec::new(),
         further_hosts: Vec::new(),
+        host_changes: BTreeMap::new(),
         changes: Vec::new(),
         shares_files: true,
         ca: ca.to_pem()?.0,
@@ -167,6 +170,15 @@ fn add_machines(site: &mut Site, flags: &Init) -> Vec<String> {
         }
     }
     problems
+}
+
+fn record_host_changes(site: &mut Site, flags: &Init) {
+    let now = UNIX_EPOCH.elapsed().unwrap_or_default().as_secs();
+    let added = flags.add_host.iter();
+    let added = added.filter_map(|typed| Some(typed.split_once('=')?.0));
+    for name in flags.remove_host.iter().map(String::as_str).chain(added) {
+        site.record_host_change(name, usize::try_from(now).unwrap_or_default());
+    }
 }
 
 fn name_and_address<'a>(

@@ -52,6 +52,14 @@ pub(super) fn text(before: &Site, site: &Site, flags: &Init) -> String {
         (false, false, false) => steps_for_same_site(site, &commands, flags),
         _ => next_steps(site, &commands, flags),
     };
+    let removed = flags.remove_host.iter();
+    for name in removed.filter(|name| site.all().all(|machine| machine.name != **name)) {
+        text += &format!(
+            "\n\nRun join on at least one remaining machine with its new file. That drains {name}, \
+             so that {name} does not lead if it is switched on again.\nDelete all .join files \
+             afterwards: they contain private keys."
+        );
+    }
     for group in site.groups_since(before).filter(|_| site.shares_files) {
         text += &format!(
             "\n\n{}/{ADDRESSES}/{1}.yml is the config file that join installs on every machine \
@@ -112,8 +120,11 @@ fn udp_ports(site: &Site) -> String {
 fn steps_for_further_hosts(site: &Site, flags: &Init) -> String {
     let directory = flags.output.components().as_path().display();
     let mut text = format!(
-        "Wrote the files into {directory}/. Keep {directory}/ca/ instead of the old ca directory. The other machines need not join again."
+        "Wrote the files into {directory}/. Keep {directory}/ca/ instead of the old ca directory."
     );
+    if flags.remove_host.is_empty() {
+        text += " The other machines need not join again.";
+    }
     for name in &flags.remove_host {
         text += &format!(
             "\n\nIf {name} has not left yet:\n     {name}$ sudo vip-elector leave --force\nIf \

@@ -16,7 +16,7 @@ use super::verdict::verdict;
 use super::vip_changes::Pending;
 use super::{
     certificates, checks, compare, files, member, member_preflight, new_address, print_line,
-    progress, refuse, renumber, takeover, tombstones, with_rerun_advice,
+    progress, refuse, removed_hosts, renumber, takeover, tombstones, with_rerun_advice,
 };
 use crate::cli::setup::Join;
 
@@ -105,6 +105,7 @@ pub(super) async fn run(file: &Path, flags: &Join) -> anyhow::Result<()> {
     write_tombstones(&join, &etcd, &services, &pending, is_first_time)
         .await
         .map_err(with_rerun_advice)?;
+    removed_hosts::update_drains(&join, &etcd).await;
     services.start(&join).map_err(with_rerun_advice)?;
     progress::publish(&join, &etcd, |group| services.is_skipped(group)).await;
     report(&join, &etcd, &services, &new, &of_keepalived).await?;

@@ -1,6 +1,7 @@
 //! Pure: describes a site, the set of machines that share a private etcd, in the format that `init`
 //! writes and `join` reads.
 
+use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 
 use serde::{Deserialize, Serialize};
@@ -37,6 +38,10 @@ pub(super) struct Site {
     /// The hosts that were added later with `--add-host`, and run no etcd member.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) further_hosts: Vec<Machine>,
+    /// The sequence number of the latest `--add-host` or `--remove-host` for each name. A name that
+    /// is not in `further_hosts` was removed. Versions up to 0.9 ignore this field.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(super) host_changes: BTreeMap<String, usize>,
     /// All VIP changes since the first `init`, oldest first. They are already applied to the groups
     /// in `machines` and `further_hosts`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -105,6 +110,15 @@ impl Site {
             .any(|member| member.name == machine.name)
     }
 
+    /// Records that the host `name` was added or removed at the time `now`, in seconds since 1970.
+    ///
+    /// The sequence number is the time rather than a count, so that it also rises if the operator
+    /// uses an older copy of the `ca` directory. It still rises if the clock was set back.
+    pub(super) fn record_host_change(&mut self, name: &str, now: usize) {
+        let number = self.host_changes.entry(name.to_owned()).or_default();
+        *number = now.max(number.saturating_add(1));
+    }
+
     /// Returns the groups that were added since `before`, an earlier version of this site.
     pub(super) fn groups_since<'a>(&'a self, before: &'a Self) -> impl Iterator<Item = &'a Group> {
         let groups = |site: &'a Self| site.all().take(1).flat_map(|machine| &machine.groups);
@@ -167,7 +181,8 @@ impl Site {
                     .to_owned(),
             );
         }
-        if !self.changes.iter().all(Change::is_valid) {
+        let has_valid_names = self.host_changes.keys().all(|name| is_name(name));
+        if !has_valid_names || !self.changes.iter().all(Change::is_valid) {
             problems.push(
                 "the file's list of changes is damaged or was edited; copy the file again"
                     .to_owned(),

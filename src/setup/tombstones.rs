@@ -23,22 +23,9 @@ use super::etcd::Etcd;
 use super::group::trigger_key;
 use super::retry::retry_briefly;
 use super::site::JoinFile;
+use super::steps::{STEPS, delete, encode, execute, once, prefix_range, put};
 use super::{files, system};
 use crate::status::verdict::{HostReport, Kind, Reason};
-
-/// The etcd key prefix of the counters that keep `join` from repeating a write, or from overwriting
-/// a newer one.
-///
-/// Each write has a sequence number, and its counter holds the lowest number that is still allowed.
-/// There are two kinds of counters:
-///
-/// - `GROUP/IP` guards the marker that says that this VIP was removed from the group.
-/// - `GROUP/name` guards the reset of the lock when a new group reuses a removed group's name.
-const STEPS: &str = "vip-elector-steps";
-
-/// The number of steps per transaction. etcd allows 128 operations in a transaction, including
-/// nested ones.
-const BATCH_SIZE: usize = 16;
 
 /// Finds the most recent change that removed the whole group `name`, and returns its index in
 /// `join.site.changes`.
@@ -190,29 +177,6 @@ fn forget_leader(name: &str, hosts: &[String]) -> Value {
     })
 }
 
-/// Wraps `operation` in an etcd transaction that keeps it from being repeated or applied out of
-/// order. The operation is skipped if one with the same or a higher sequence `number` was already
-/// applied.
-///
-/// `subject` selects the group's counter: it is a VIP, or the literal `name` (see `STEPS`).
-fn once(group: &str, subject: &str, number: usize, operation: &Value) -> Value {
-    let key = format!("{STEPS}/{group}/{subject}");
-    // Zero-pad the numbers, because etcd compares values bytewise. The write is in the failure
-    // branch, because any comparison with a missing key fails.
-    let [this, next] = [number, number + 1].map(|number| format!("{number:08}"));
-    json!({"request_txn": {
-        "compare": [{"key": encode(&key), "target": "VALUE", "result": "GREATER", "value": encode(&this)}],
-        "failure": [put(&key, &next), operation],
-    }})
-}
-
-async fn execute(etcd: &Etcd<'_>, operations: &[Value]) -> anyhow::Result<()> {
-    for some in operations.chunks(BATCH_SIZE) {
-        retry_briefly(async || etcd.post("kv/txn", json!({"success": some})).await).await?;
-    }
-    Ok(())
-}
-
 /// The keys under a group's trigger key, by relative name. Each value is the parsed JSON, `true`
 /// for other content, or null if the key is empty.
 pub(super) struct GroupKeys(BTreeMap<String, Value>);
@@ -334,21 +298,4 @@ impl Leader {
     pub(super) fn may_have(&self, address: IpAddr) -> bool {
         matches!(self, Self::With(named) if named.as_ref().is_none_or(|all| all.contains(&address)))
     }
-}
-
-fn put(key: &str, value: &str) -> Value {
-    json!({"request_put": {"key": encode(key), "value": encode(value)}})
-}
-
-fn delete(key: &str) -> Value {
-    json!({"request_delete_range": {"key": encode(key)}})
-}
-
-fn prefix_range(name: &str) -> Value {
-    let [key, end] = ['/', '0'].map(|last| encode(&format!("{name}{last}")));
-    json!({"key": key, "range_end": end})
-}
-
-fn encode(text: &str) -> String {
-    BASE64_STANDARD.encode(text)
 }

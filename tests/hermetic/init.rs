@@ -273,7 +273,15 @@ fn update_converts_site_from_format_1_to_format_3() {
         "init --update more/ca --output less --remove-host lb3",
     )
     .unwrap();
-    assert_eq!(file("less/ca/site.json"), created);
+    let mut less = file("less/ca/site.json");
+    let changes = less
+        .as_object_mut()
+        .unwrap()
+        .remove("host_changes")
+        .unwrap();
+    assert_eq!(less, created);
+    let added = &file("more/ca/site.json")["host_changes"]["lb3"];
+    assert!(changes["lb3"].as_u64().unwrap() > added.as_u64().unwrap());
 }
 
 #[test]

@@ -19,6 +19,13 @@ pub(crate) fn trials() -> Vec<Trial> {
             comes_and_goes,
         )
         .with_ignored_flag(!std::path::Path::new("/usr/sbin/nft").exists()),
+        trial(
+            "removed_host_is_drained_until_it_is_added_again_and_joins",
+            ("setup.md", ["lb1", "lb2", "arb", "lb3"]),
+            Part::Etcd,
+            HAPROXY,
+            is_removed_and_added_again,
+        ),
     ]
 }
 
@@ -72,4 +79,43 @@ fn comes_and_goes(hosts: &mut Hosts) -> Outcome {
         hosts.shows("lb1", "vip-elector status | grep -c '^ *lb3' || true", "0")?;
     }
     Ok(())
+}
+
+fn is_removed_and_added_again(hosts: &mut Hosts) -> Outcome {
+    let update = |flags: &str| hosts.run("client", &format!("vip-elector init --update {flags}"));
+    let join = |host: &str, folder: &str| -> Outcome {
+        hosts.run("client", &format!("scp {folder}/{host}.join {host}:"))?;
+        hosts.run(host, &format!("vip-elector join {host}.join"))?;
+        Ok(())
+    };
+    let is_drained = || {
+        let drained = "...lb3 ... drained by init --remove-host...";
+        hosts.shows("lb1", "vip-elector status", drained)?;
+        assert!(hosts.run("lb1", "vip-elector switchover lb3").is_err());
+        Outcome::Ok(())
+    };
+    init(hosts)?;
+    NAMES.iter().try_for_each(|name| join(name, "."))?;
+    hosts.follow("Add a host")?;
+    hosts.run("lb3", "systemctl stop vip-elector@vip")?;
+    update("third/ca --output removed --remove-host lb3")?;
+    join("arb", "removed")?;
+    hosts.run("lb3", "systemctl start vip-elector@vip")?;
+    is_drained()?;
+
+    // Neither the removed host's old file nor another machine's new one lifts the drain.
+    update("removed/ca --output again --add-host lb3=192.168.227.14")?;
+    join("lb3", "third")?;
+    join("lb1", "again")?;
+    is_drained()?;
+
+    // Once the host has joined, a file that still says that it is removed has no effect.
+    join("lb3", "again")?;
+    join("lb2", "removed")?;
+    lead(hosts, "lb3")?;
+
+    update("again/ca --output twice --remove-host lb3")?;
+    join("lb2", "twice")?;
+    is_drained()?;
+    hosts.shows("lb3", "ip address | grep -c 227.200 || true", "0")
 }

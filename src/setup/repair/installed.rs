@@ -94,6 +94,7 @@ fn from_files() -> anyhow::Result<JoinFile> {
             etcd_port,
             machines: machines(&own, endpoints.map(|endpoint| (endpoint.ip(), ""))),
             further_hosts: Vec::new(),
+            host_changes: BTreeMap::new(),
             changes: Vec::new(),
             shares_files: false,
             ca: read(files::CA)?,
