@@ -82,7 +82,7 @@ pub(crate) use self::scale::{LongTimes, MANY_GROUPS, MAX_GROUPS};
 
 pub(crate) use self::short_lease::ShortLeaseObstacle;
 pub use self::text::keyword;
-pub(crate) use self::text::parse_bool;
+pub(crate) use self::text::{is_command, parse_bool};
 pub(crate) use self::texts::Texts;
 pub use self::usable::load_usable;
 use crate::wording::{self, Wording};

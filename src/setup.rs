@@ -23,6 +23,7 @@ mod member_preflight;
 mod membership;
 mod new_address;
 mod outdated;
+mod permissions;
 mod progress;
 mod removed_hosts;
 mod renumber;
@@ -92,6 +93,9 @@ fn execute(command: Setup) -> anyhow::Result<()> {
                     io::stderr(),
                     "vip-elector: some settings behave differently than in keepalived; read the comments at the top of the output"
                 );
+            }
+            if let Some(note) = import.note_on_commands() {
+                let _ = writeln!(io::stderr(), "vip-elector: {note}");
             }
             Ok(())
         }

@@ -47,13 +47,19 @@
       # deliberately disabled service from a new one.
       started=/etc/vip-elector/etcd/started
 
-    # Shell snippet that writes the config files into a temporary directory, and changes into it.
+    # The config files, one per line. They may contain passwords, so the scripts get them on stdin,
+    # which other users cannot see, and their tasks have no_log.
+    packed: |
+      {% for path in shared_files + local_files %}
+      {{ lookup('file', path, rstrip=false) | b64encode }}:{{ 'local/' if path in local_files else '' }}{{ path | basename }}
+      {% endfor %}
+      :
+
+    # Shell snippet that writes the packed files into a temporary directory, and changes into it.
     unpack: |
       stage=$(mktemp -d); trap 'rm -r "$stage"' EXIT
       mkdir -p "$stage/new/local"; cd "$stage/new"
-      {% for path in shared_files + local_files %}
-      echo '{{ lookup('file', path, rstrip=false) | b64encode }}' | base64 -d >{{ 'local/' if path in local_files else '' }}{{ path | basename | quote }}
-      {% endfor %}
+      while IFS=: read -r content file && [ -n "$file" ]; do echo "$content" | base64 -d >"$file"; done
 
     # Read-only script that validates the config files, and prints one line for each step that this
     # machine needs.
@@ -115,6 +121,13 @@
       done
       for name in $names; do
         [ -e "local/$name.yml" ] || [ ! -e "$etc/local/$name.yml" ] || echo "note: $etc/local/$name.yml is not in address_folder, and is left unchanged"
+      done
+      # Find the site's files and backups that are not restricted to root and the daemon.
+      for shared in $etc/*; do
+        has_joined && [ -f "$shared" ] && grep -q '^[^#]*etcd/\(machine.yml\|ca.pem\)' "$shared" || continue
+        for file in "$shared" "$etc/local/$(basename "$shared")"*; do
+          [ ! -f "$file" ] || [ "$(stat -L -c %a:%G "$file")" = 640:vip-elector-etcd ] || echo "protect $file"
+        done
       done
       # Find daemons that still run the old binary. An upgrade leaves them running if the new
       # version rejects their configuration.
@@ -192,6 +205,8 @@
         - name: Check the files before any machine joins
           ansible.builtin.shell:
             cmd: "{{ survey }}"
+            stdin: "{{ packed }}"
+          no_log: true
           register: result
           changed_when: false
           failed_when: false
@@ -205,14 +220,15 @@
             msg: "{{ result.stderr_lines | default([]) or result.msg | default('') }}"
           when: result is not skipped and result.rc | default(1) != 0
 
-        # `vip-elector join` later validates these config files and starts their daemons.
+        # `vip-elector join` later validates these config files, gives them the daemon's group, and
+        # starts their daemons.
         - name: Install the files on a new machine
           ansible.builtin.copy: &copy
             src: "{{ item }}"
             dest: /etc/vip-elector/{{ 'local/' if item in local_files else '' }}
             owner: root
             group: root
-            mode: "0644"
+            mode: "0640"
             directory_mode: "0755"
           loop: "{{ local_files + shared_files }}"
           when: "'prepare ' ~ (item | basename | splitext | first) in result.stdout_lines"
@@ -254,6 +270,8 @@
     - name: Validate the config files and plan the changes
       ansible.builtin.shell:
         cmd: "{{ survey }}"
+        stdin: "{{ packed }}"
+      no_log: true
       register: result
       changed_when: ansible_check_mode and result.stdout_lines | default([]) | reject('match', 'note:') | length > 0
       failed_when: false
@@ -269,6 +287,13 @@
       ansible.builtin.debug:
         var: plan.stdout_lines
       when: plan.stdout | length > 0
+
+    - name: Let only root and the daemon read the config files
+      ansible.builtin.file:
+        path: "{{ item }}"
+        group: vip-elector-etcd
+        mode: "0640"
+      loop: "{{ plan.stdout | regex_findall('(?m)^protect (.*)') }}"
 
 # This play and the next run on one machine at a time, and stop at the first failure.
 - name: Update the VIP groups on their standbys
@@ -307,7 +332,9 @@
     # Only show the diff. The next task installs each file just before reloading its daemon, because
     # an installed file that is not yet loaded makes the status check report AT RISK.
     - name: Show how the files change
-      ansible.builtin.copy: *copy
+      ansible.builtin.copy:
+        <<: *copy
+        group: vip-elector-etcd
       check_mode: true
       loop: "{{ local_files + shared_files }}"
       when: "'apply ' ~ (item | basename | splitext | first) in steps.splitlines()"
@@ -317,7 +344,9 @@
       register: result
       changed_when: true
       failed_when: false
+      no_log: true
       ansible.builtin.shell:
+        stdin: "{{ packed }}"
         cmd: |
           {{ tools }}
           takes_part() { roles "$1" | grep -qx 'here \(leader\|candidate\|witness\|drained\)'; }
@@ -326,7 +355,7 @@
             unit=vip-elector@$1
             for file in "local/$1.yml" "$1.yml"; do
               [ -e "$file" ] || continue
-              install -D -m 644 "$file" "/etc/vip-elector/$file.new"; mv "/etc/vip-elector/$file.new" "/etc/vip-elector/$file"
+              install -D -m 640 -g vip-elector-etcd "$file" "/etc/vip-elector/$file.new"; mv "/etc/vip-elector/$file.new" "/etc/vip-elector/$file"
             done
             if ! runs "$1"; then
               systemctl enable --quiet "$unit"

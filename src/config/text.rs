@@ -55,7 +55,7 @@ pub(super) fn is_about_health(option: &str) -> bool {
 }
 
 /// Returns whether the value of an option is a command for the shell.
-pub(super) fn is_command(option: &str) -> bool {
+pub(crate) fn is_command(option: &str) -> bool {
     option == "health-command" || option.starts_with("on-")
 }
 

@@ -14,6 +14,11 @@ pub(super) struct ServiceFacts {
     /// The files that the service cannot read, each as option name, path and cause. `None` if the
     /// current user cannot test this.
     pub(super) unreadable_files: Option<Vec<(&'static str, String, Obstacle)>>,
+    /// Whether the daemon uses the private etcd, so that its files should have etcd's group.
+    pub(super) is_private: bool,
+    /// The config files of a site of `init` that every local user can read, although a command or
+    /// URL in them may contain a password.
+    pub(super) exposed_files: Vec<String>,
     /// Whether the unit has `Restart=no`, so that `vip-elector-renew` cannot replace its process.
     pub(super) never_restarts: bool,
     /// Whether hooks are configured and the unit has `KillMode=control-group`, with which systemd
@@ -40,9 +45,16 @@ pub(super) enum Obstacle {
 /// belong to etcd's group, or etcd itself could not read it.
 pub(super) fn private_key_advice() -> String {
     format!(
-        "run `sudo chgrp {ETCD} {KEY} && sudo chmod 640 {KEY}`; the unit also needs SupplementaryGroups={ETCD}, which `join` \
-         writes into the drop-in private-etcd.conf"
+        "{}; the unit also needs SupplementaryGroups={ETCD}, which `join` writes into the drop-in \
+         private-etcd.conf",
+        private_file_advice(KEY)
     )
+}
+
+/// Returns advice that lets only root and the daemon read a file, on a site of `init`.
+fn private_file_advice(file: &str) -> String {
+    let file = shell_word(file);
+    format!("run `sudo chgrp {ETCD} {file} && sudo chmod 640 {file}`")
 }
 
 /// Adds the findings about the daemon's systemd unit.
@@ -102,6 +114,13 @@ pub(super) fn evaluate(facts: &ServiceFacts, findings: &mut Findings) {
             ),
         );
     }
+    for file in &facts.exposed_files {
+        findings.warning(
+            Subject::Service,
+            format!("every local user can read {file}, including any password in a check or hook"),
+            private_file_advice(file),
+        );
+    }
     let Some(files) = &facts.unreadable_files else {
         return findings.unknown(
             Subject::Service,
@@ -115,6 +134,7 @@ pub(super) fn evaluate(facts: &ServiceFacts, findings: &mut Findings) {
             format!("the service's user cannot read {file} ({option}), so the next reload or start will fail"),
             match obstacle {
                 Obstacle::Permissions if file == KEY => private_key_advice(),
+                Obstacle::Permissions if facts.is_private && *option == "config" => private_file_advice(file),
                 Obstacle::Permissions => format!(
                     "check the permissions with `namei -l {}`; to share a secret, use a group (drop-in secrets.conf) or LoadCredential=",
                     shell_word(file)

@@ -268,13 +268,14 @@ fn configuration_problems(
 }
 
 /// Creates all files, or none if one fails. The `private` files get mode 0600. The `shared` ones
-/// are world-readable, because they keep their mode when they are copied to the machines.
+/// may contain a password too, but only their directory is private. They keep their mode when they
+/// are copied to the machines, where the daemon could not read a file with mode 0600.
 fn create_all(
     output: &Path,
     private: &[(PathBuf, String)],
     shared: &[(PathBuf, String)],
 ) -> anyhow::Result<()> {
-    let for_shared = (!shared.is_empty()).then_some((ADDRESSES, 0o755));
+    let for_shared = (!shared.is_empty()).then_some((ADDRESSES, 0o700));
     for (name, mode) in [("ca", 0o700)].into_iter().chain(for_shared) {
         let directory = output.join(name);
         let made = fs::DirBuilder::new()

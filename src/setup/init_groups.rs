@@ -143,6 +143,8 @@ fn imported(
     let (changes, _) =
         keepalived::split_differences(imports.iter().flat_map(|import| &import.notes));
     warnings.extend(changes.iter().map(|change| format!("warning: {change}")));
+    let on_commands = imports.iter().find_map(Import::note_on_commands);
+    warnings.extend(on_commands.map(|note| format!("note: {note}")));
     if flags.from.len() == 1
         && matches!(&imports[..], [one, other, ..] if one.groups == other.groups)
     {

@@ -11,12 +11,12 @@ use super::membership::{self, PeerResponse};
 use super::retry::retry_briefly;
 use super::services::{self, Services};
 use super::site::JoinFile;
-use super::system::{self, put, systemctl};
+use super::system::{self, put, put_private, systemctl};
 use super::verdict::verdict;
 use super::vip_changes::Pending;
 use super::{
-    certificates, checks, compare, files, member, member_preflight, new_address, print_line,
-    progress, refuse, removed_hosts, renumber, takeover, tombstones, with_rerun_advice,
+    certificates, checks, compare, files, member, member_preflight, new_address, permissions,
+    print_line, progress, refuse, removed_hosts, renumber, takeover, tombstones, with_rerun_advice,
 };
 use crate::cli::setup::Join;
 
@@ -31,6 +31,7 @@ pub(super) async fn run(file: &Path, flags: &Join) -> anyhow::Result<()> {
         warn_of(&join, &all);
         return write_below(root, &join, &all);
     }
+    permissions::ensure_files_are_readable("join")?;
     let etcd = Etcd::new(&join)?;
     let pending = Pending::find(&join)?;
     let mut services = Services::find(&join, &etcd, &pending).await;
@@ -253,7 +254,11 @@ fn install(join: &JoinFile, of_groups: &[files::File]) -> anyhow::Result<()> {
         put(&files::settings(join))?;
     }
     put(&files::machine(join))?;
-    files::access(join).iter().try_for_each(put)?;
+    let put_new = |file: &files::File| match file.0 == files::KEY || file.0.ends_with(".yml") {
+        true => put_private(file),
+        false => put(file),
+    };
+    files::access(join).iter().try_for_each(put_new)?;
     let installed = system::installed_groups().into_iter();
     for (name, text) in installed.filter(|(_, text)| !files::is_shared(text)) {
         let path = files::configuration(&name);
@@ -264,7 +269,8 @@ fn install(join: &JoinFile, of_groups: &[files::File]) -> anyhow::Result<()> {
             )),
         }
     }
-    of_groups.iter().try_for_each(put)?;
+    of_groups.iter().try_for_each(put_new)?;
+    permissions::protect_config_files()?;
     systemctl(&["daemon-reload"])
 }
 

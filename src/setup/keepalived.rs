@@ -129,6 +129,15 @@ pub fn import_bytes(bytes: &[u8]) -> Result<Vec<String>, String> {
 }
 
 impl Import {
+    /// Returns a note that passwords may have been copied; `None` if no group has a command.
+    pub(super) fn note_on_commands(&self) -> Option<&'static str> {
+        let mut options = self.groups.iter().flat_map(|group| &group.options);
+        options.any(|(key, _)| config::is_command(key)).then_some(
+            "keepalived's commands were copied with their arguments, including any password; \
+             see \"Commands\" in security.md",
+        )
+    }
+
     /// Returns the config files of all groups, or only of the group `only`. Notes about changed
     /// behaviour are put at the top as comments, and the other notes at the bottom.
     pub(super) fn text(&self, only: Option<&str>) -> anyhow::Result<String> {

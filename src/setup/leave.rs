@@ -13,9 +13,9 @@ use vip_store::text::shell_word;
 
 use super::certificates::Subject;
 use super::files::{self, ETCD};
-use super::print_line;
 use super::retry::retry_briefly;
 use super::system::{self, systemctl};
+use super::{permissions, print_line};
 use crate::daemon::store;
 use crate::system::unit::{DAEMONS, Unit, show};
 use crate::vip::fence::leftovers;
@@ -23,6 +23,7 @@ use crate::vip::fence::leftovers;
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub(super) async fn run(is_forced: bool) -> anyhow::Result<()> {
+    permissions::ensure_files_are_readable("leave")?;
     let groups = Vec::from_iter(system::installed_groups().into_keys());
     let added_host = system::certificate_subject()
         .ok()

@@ -15,7 +15,8 @@ use nix::sys::stat::{Mode, umask};
 use serde::de::DeserializeOwned;
 
 use super::certificates::Subject;
-use super::files::{self, ETCD, File};
+use super::files::{self, File};
+use super::permissions::{PRIVATE, daemon_group};
 use super::print_line;
 use super::site::JoinFile;
 use crate::config::{self, Config, DirectoryWarning, Flags, Sources, list_directory};
@@ -244,22 +245,25 @@ pub(super) fn read_json<T: DeserializeOwned>(path: &Path) -> anyhow::Result<T> {
     })
 }
 
-/// Writes a file, unless it already has this content.
-pub(super) fn put((path, text): &File) -> anyhow::Result<()> {
-    if read(path.as_ref()).is_ok_and(|written| written == *text) {
-        return Ok(());
+/// Writes a file, unless it already has this content. A new file is world-readable.
+pub(super) fn put(file: &File) -> anyhow::Result<()> {
+    match fs::metadata(&file.0) {
+        // Preserve the mode and group, since access to the file may be restricted.
+        Ok(old) => put_with(file, old.mode(), Some(old.gid())),
+        Err(_) => put_with(file, 0o644, None),
     }
-    if path == files::KEY {
-        let group = nix::unistd::Group::from_name(ETCD)?
-            .with_context(|| format!("there is no group {ETCD}"))?;
-        write(path.as_ref(), text, 0o640, Some(group.gid.into()))?;
-    } else if let Ok(old) = fs::metadata(path) {
-        // Preserve the mode and group, since the operator may have restricted access to the file.
-        write(path.as_ref(), text, old.mode(), Some(old.gid()))?;
-    } else {
-        write(path.as_ref(), text, 0o644, None)?;
+}
+
+/// Writes a file that only root and the daemon may read, unless it already has this content.
+pub(super) fn put_private(file: &File) -> anyhow::Result<()> {
+    put_with(file, PRIVATE, Some(daemon_group()?))
+}
+
+fn put_with((path, text): &File, mode: u32, group: Option<u32>) -> anyhow::Result<()> {
+    if !read(path.as_ref()).is_ok_and(|written| written == *text) {
+        write(path.as_ref(), text, mode, group)?;
+        print_line(format!("wrote {path}"));
     }
-    print_line(format!("wrote {path}"));
     Ok(())
 }
 

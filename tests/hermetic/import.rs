@@ -398,3 +398,18 @@ fn setup_from_keepalived_config_prints_only_the_important_differences() {
         assert!(!printed.contains("advert_int"), "{printed}");
     }
 }
+
+#[test]
+fn import_and_init_say_that_they_copy_commands_with_their_arguments() {
+    for (lines, has_command) in [("notify_master \"/bin/true word\"", true), ("", false)] {
+        let directory = directory_with(instance(lines));
+        for line in ["import k", "init --from k --host one=192.0.2.11"] {
+            let mut command = Command::new(env!("CARGO_BIN_EXE_vip-elector"));
+            let (is_ok, out, error) = output(command.current_dir(&directory).args(line.split(' ')));
+            let printed = out + &error;
+            assert!(is_ok, "{printed}");
+            let has_note = printed.contains("copied with their arguments");
+            assert_eq!(has_note, has_command, "{printed}");
+        }
+    }
+}

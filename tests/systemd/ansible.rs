@@ -112,6 +112,17 @@ fn twice(hosts: &mut Hosts) -> Outcome {
         "{STATE} | grep -v member/; systemctl show -p MainPID vip-elector-etcd vip-elector@vip"
     );
     let before = hosts.run("lb1", &state)?;
+    // The playbook must restrict a file with the mode that 0.9 gave it, without a restart.
+    let file = "/etc/vip-elector/vip.yml";
+    hosts.run("lb1", &format!("chgrp root {file}; chmod 644 {file}"))?;
+    play(&format!("{PLAY} --limit lb1"))?;
+    for name in NAMES {
+        hosts.shows(
+            name,
+            &format!("stat -c %a:%G {file}"),
+            "640:vip-elector-etcd",
+        )?;
+    }
     let second = play(PLAY)?;
     assert_eq!(second.matches(" changed=0 ").count(), 3, "{second}");
     assert_eq!(hosts.run("lb1", &state)?, before);

@@ -22,6 +22,7 @@ mod kubeadm;
 mod memory;
 mod no_root;
 mod patroni;
+mod permissions;
 mod promise;
 mod reboot;
 mod recipes;
@@ -58,6 +59,7 @@ fn main() -> ExitCode {
         .chain(changes::trials())
         .chain(removed::trials())
         .chain(ansible::trials())
+        .chain(permissions::trials())
         .chain(promise::trials())
         .chain(service::trials())
         .chain(etcd_series::trials())

@@ -4,12 +4,13 @@
 use std::ffi::CString;
 use std::fs;
 use std::io::ErrorKind;
+use std::os::unix::fs::MetadataExt;
 use std::path::{self, Path, PathBuf};
 
 use nix::unistd::{Group, Uid, User, getgrouplist};
 
 use crate::cli::FOLLOWER_FILES;
-use crate::config::Config;
+use crate::config::{Config, ProbeTarget, local_file};
 use crate::doctor::host;
 use crate::doctor::service::{Obstacle, ServiceFacts, StoreDependency};
 use crate::process::privileges::FileRights;
@@ -57,12 +58,41 @@ pub(in crate::doctor) fn gather(config: &Config, host: &host::HostFacts) -> Serv
         .and_then(|_| Unit::named("vip-manager.service"));
     let units = known.into_iter().chain(&companion);
     ServiceFacts {
+        is_private: config.wording().is_private,
+        exposed_files: exposed_files(config),
         never_restarts: known.is_some_and(|unit| unit.get("Restart") == "no"),
         kills_hooks: config.hooks.has_any()
             && known.is_some_and(|unit| unit.get("KillMode") == "control-group"),
         ties: units.flat_map(Unit::ties).collect(),
         unit: unit.map(|unit| unit.map(|found| (found.get("Id").to_owned(), found.is_enabled()))),
         unreadable_files: closed_files,
+    }
+}
+
+/// Returns the world-readable config files of a site of `init`, if they may contain a password.
+fn exposed_files(config: &Config) -> Vec<String> {
+    let check = config.probe.as_ref().map(|probe| &probe.what);
+    let may_have_secret = config.hooks.has_any() || check.is_some_and(may_contain_secret);
+    if !config.wording().is_private || !may_have_secret {
+        return Vec::new();
+    }
+    let groups = config.groups.iter();
+    let files = groups.flat_map(|group| [group.file.clone(), local_file(&group.file)]);
+    files
+        .filter(|file| file.metadata().is_ok_and(|about| about.mode() & 0o004 != 0))
+        .map(|file| file.display().to_string())
+        .collect()
+}
+
+fn may_contain_secret(check: &ProbeTarget) -> bool {
+    match check {
+        ProbeTarget::Command(_) => true,
+        ProbeTarget::Url(url) => url.query().is_some(),
+        ProbeTarget::All(checks) => checks.iter().any(may_contain_secret),
+        ProbeTarget::Unit(_)
+        | ProbeTarget::Port(_)
+        | ProbeTarget::Interface(_)
+        | ProbeTarget::LocalPort(_) => false,
     }
 }
 

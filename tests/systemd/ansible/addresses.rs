@@ -300,6 +300,8 @@ fn are_equal(hosts: &Hosts) -> Outcome {
     let kept = hosts.run("client", &FILES.replace("/etc/vip-elector", "addresses"))?;
     for name in NAMES {
         assert_eq!(hosts.run(name, FILES)?, kept, "{name}");
+        let exposed = "find /etc/vip-elector -name '*.yml' ! -name machine.yml -perm /o=r";
+        assert_eq!(hosts.run(name, exposed)?, "", "{name}");
     }
     Ok(())
 }
