@@ -225,7 +225,11 @@ tests:
       - { series: 'vip_elector_address_blocked{instance="web1",group="vip",reason="foreign"}', values: '1x10' }
       - { series: 'vip_elector_address_blocked{instance="web1",group="vip",reason="refused"}', values: '0x10' }
       - { series: 'vip_elector_healthy{instance="web1",group="vip"}', values: '0x10' }
+      - { series: 'vip_elector_drained{instance="web1",group="vip"}', values: '0x10' }
       - { series: 'vip_elector_healthy{instance="web2",group="vip"}', values: '1x10' }
+      # A drained host reports itself as not healthy, which must not raise an alert.
+      - { series: 'vip_elector_healthy{instance="web3",group="vip"}', values: '0x10' }
+      - { series: 'vip_elector_drained{instance="web3",group="vip"}', values: '1x10' }
       - { series: 'vip_elector_overwrites_total{instance="web1",group="vip"}', values: '0x5 1x4' }
       - { series: 'vip_elector_overwrites_total{instance="web2",group="vip"}', values: '3x9' }
     alert_rule_test:

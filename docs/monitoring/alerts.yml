@@ -181,7 +181,7 @@ groups:
           description: "Restore {{ with printf `vip_elector_store_info{instance=%q}` $labels.instance | query }}{{ first . | label `store` }}{{ else }}the store{{ end }} within 10 minutes, or the VIP goes down. Until then, do not stop or restart vip-elector on that host."
 
       - alert: VipElectorUnhealthy
-        expr: vip_elector_healthy == 0
+        expr: vip_elector_healthy == 0 unless vip_elector_drained == 1
         for: 5m
         labels:
           severity: warning
