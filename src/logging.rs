@@ -24,7 +24,7 @@ pub use self::go::cannot_start as cannot_start_in_go;
 use self::journald::Journald;
 pub use self::journald::print_failure;
 pub(crate) use self::repeats::Repeats;
-use self::standard::{Standard, Writer};
+use self::standard::{Json, Standard, Writer};
 use crate::config::{Log, LogFormat};
 
 /// The log target for warnings that report a change of state, or tell an administrator why a change
@@ -106,7 +106,11 @@ pub(crate) fn init(log: &Log) -> io::Result<Logging> {
             .json()
             .flatten_event(true)
             .with_target(false)
-            .with_writer(Arc::new(Standard::new(&writer, io::stdout(), lost_as_json)))
+            .with_writer(Arc::new(Json(Standard::new(
+                &writer,
+                io::stdout(),
+                lost_as_json,
+            ))))
             .with_filter(of_json)
             .boxed(),
         Go::new(&writer).with_filter(of_go).boxed(),

@@ -3,6 +3,7 @@
 use std::fmt::Write;
 
 use serde::Serialize;
+use vip_store::text::escape_json;
 
 use super::arrange::{Section, by_group, summarized};
 pub use super::finding::{Finding, Findings, Level};
@@ -135,9 +136,7 @@ impl Report {
     /// # Errors
     /// None in practice: every field can be serialized.
     pub fn json(&self) -> serde_json::Result<String> {
-        let mut text = serde_json::to_string_pretty(self)?;
-        text.push('\n');
-        Ok(text)
+        Ok(escape_json(&serde_json::to_string_pretty(self)?) + "\n")
     }
 }
 

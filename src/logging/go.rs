@@ -20,6 +20,7 @@ use tracing_subscriber::layer::Context;
 use vip_base::calendar::rfc3339;
 use vip_base::error_chain::Chain;
 use vip_base::lock::lock;
+use vip_store::text::escape_json;
 
 use self::messages::{LogEvent, fatal, refused, to_go_lines};
 use super::fields::Fields;
@@ -134,6 +135,6 @@ impl Line {
         let _ = serde_json::Serializer::new(&mut text)
             .collect_map(first.into_iter().chain(self.fields));
         text.push(b'\n');
-        String::from_utf8_lossy(&text).into_owned()
+        escape_json(&String::from_utf8_lossy(&text))
     }
 }

@@ -15,6 +15,7 @@ use std::time::Duration;
 use nix::errno::Errno;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::unistd::write;
+use vip_store::text::escape_json;
 
 use crate::process::privileges;
 
@@ -165,6 +166,22 @@ impl io::Write for &Standard {
     /// Queues one whole line. Never fails, and never waits.
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
         self.line(line);
+        Ok(line.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+/// A stream for log lines in JSON, which escapes their unprintable characters.
+pub(super) struct Json(pub(super) Standard);
+
+impl io::Write for &Json {
+    /// Queues one whole line. Never fails, and never waits.
+    fn write(&mut self, line: &[u8]) -> io::Result<usize> {
+        let escaped = escape_json(&String::from_utf8_lossy(line));
+        self.0.line(escaped.as_bytes());
         Ok(line.len())
     }
 

@@ -4,6 +4,7 @@
 use serde::Serialize;
 use vip_core::election::call::Failure;
 use vip_store::history::{self, Move};
+use vip_store::text::escape_json;
 
 use super::render::layout::Layout;
 use super::render::table::aligned;
@@ -55,7 +56,10 @@ pub(crate) fn show_history(sources: &[(Config, &[String])], cli: &Cli) -> Result
     write(&match cli.json {
         _ if groups.is_empty() && error.is_some() => String::new(),
         // Strings always serialise.
-        true => serde_json::to_string_pretty(&Listing { groups }).unwrap_or_default() + "\n",
+        true => {
+            escape_json(&serde_json::to_string_pretty(&Listing { groups }).unwrap_or_default())
+                + "\n"
+        }
         false => Vec::from_iter(groups.iter().map(|group| table(group, layout))).join("\n"),
     })?;
     error.map_or(Ok(is_whole), Err)

@@ -12,6 +12,7 @@ use std::io::{self, IsTerminal};
 use std::time::{Duration, SystemTime};
 
 use tokio::time::sleep;
+use vip_store::text::escape_json;
 
 use self::reader::{Purpose, Reading, StatusReader};
 use super::group::view::{GroupView, GroupsReport};
@@ -165,7 +166,7 @@ fn json(groups_report: &GroupsReport, watch: bool) -> String {
         false => serde_json::to_string_pretty(groups_report),
     };
     // Strings and numbers always serialise.
-    format!("{}\n", text.unwrap_or_default())
+    escape_json(&text.unwrap_or_default()) + "\n"
 }
 
 /// Returns how long `--watch` waits before it reads these groups again.

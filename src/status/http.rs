@@ -3,6 +3,8 @@
 //! Only requests without a body are supported. Anything else gets an error response that explains
 //! the problem.
 
+use vip_store::text::escape_json;
+
 use crate::status::metrics::Format;
 
 /// The longest request head that is accepted, in bytes.
@@ -135,7 +137,7 @@ impl Response {
             Ok(json) => Self {
                 content_type: "application/json",
                 headers: NO_SNIFF,
-                ..Self::text(Status::Ok, json + "\n")
+                ..Self::text(Status::Ok, escape_json(&json) + "\n")
             },
             Err(error) => Self::text(Status::Unavailable, format!("{error}\n")),
         }

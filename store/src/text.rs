@@ -84,6 +84,20 @@ pub fn printable(text: &str) -> String {
     text.replace(is_unprintable, " ")
 }
 
+/// Rewrites each [unprintable](is_unprintable) character in serialized `json` as a `\u` escape, which
+/// a parser reads as the same character. Serializers escape only the C0 controls.
+pub fn escape_json(json: &str) -> String {
+    let mut escaped = String::with_capacity(json.len());
+    for c in json.chars() {
+        // Any C0 control that is left is white space between values.
+        match c > ' ' && is_unprintable(c) {
+            true => escaped += &format!("\\u{:04x}", u32::from(c)),
+            false => escaped.push(c),
+        }
+    }
+    escaped
+}
+
 pub fn cut(line: &str, max: usize) -> String {
     match line.char_indices().nth(max) {
         Some((end, _)) => format!("{}…", &line[..end]),
@@ -127,6 +141,14 @@ mod tests {
     fn c1_and_bidirectional_controls_are_replaced() {
         assert_eq!(printable("a\u{9b}b\u{202e}c\u{2066}d"), "a b c d");
         assert_eq!(printable("wéb שרת"), "wéb שרת");
+    }
+
+    #[test]
+    fn escaped_json_has_same_value_and_no_unprintable_character() {
+        let value = serde_json::json!({"a\u{9b}": ["\\\u{202e}\u{7f}\n é"]});
+        let escaped = escape_json(&format!("{value:#}"));
+        assert!(!escaped.replace('\n', "").contains(is_unprintable));
+        assert_eq!(escaped.parse::<serde_json::Value>().unwrap(), value);
     }
 
     #[test]
