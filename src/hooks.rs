@@ -26,6 +26,7 @@ use self::state::{Follower, HookState};
 use crate::config::duration::Go;
 use crate::config::{HookKind, Hooks};
 use crate::process::command::{Running, sandbox_advice};
+use crate::process::interpreter;
 use crate::process::output::{Failed, Output};
 use crate::status::counters::{HookRuns, Unfinished};
 use crate::status::snapshot::Snapshot;
@@ -183,13 +184,14 @@ async fn run_and_log(
     lock(&about.runs.unfinished).insert(hook, Unfinished::Running);
     // Boxed, because most groups run no command most of the time.
     let ended = Box::pin(run_one(group, hook, &command, &environment, limit)).await;
-    let Err(error) = ended.map_err(Explanation::from) else {
+    let Err(failed) = ended else {
         let took_ms = u64::try_from(started.elapsed().as_millis()).unwrap_or(u64::MAX);
         info!(group, hook, term = state.term, took_ms, "hook done");
         lock(&about.runs.unfinished).remove(hook);
         return true;
     };
     let at = std::time::SystemTime::now();
+    let error = Explanation::from(Box::pin(interpreter::explain(&command, failed)).await);
     lock(&about.runs.unfinished).insert(hook, Unfinished::Failed { command, at });
     *failures += 1;
     warn!(

@@ -4,6 +4,7 @@
 pub(crate) mod command;
 pub mod crash;
 mod descendants;
+pub(crate) mod interpreter;
 pub(crate) mod memory;
 pub mod orphans;
 pub(crate) mod output;

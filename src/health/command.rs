@@ -8,7 +8,8 @@ use vip_store::explanation::Explanation;
 
 use super::probe::{HealthProbe, ProbeResult, too_late};
 use crate::process::command::{Running, sandbox_advice};
-use crate::process::output::Output;
+use crate::process::interpreter;
+use crate::process::output::{Failed, Output};
 
 /// A command that exits with status 0 if this host is healthy.
 pub(super) struct CommandProbe {
@@ -51,9 +52,13 @@ impl HealthProbe for CommandProbe {
         };
         let answer = answer(self.running.insert(running), pipe, until, self.timeout).await;
         self.has_passed |= answer.is_ok();
-        ProbeResult::Answered(match sandbox_advice().filter(|_| !self.has_passed) {
-            Some(advice) => answer.map_err(|why| why.map(|why| format!("{why}; {advice}"))),
-            None => answer,
+        let Err(failed) = answer else {
+            return ProbeResult::Answered(Ok(()));
+        };
+        let why = Explanation::from(interpreter::explain(&self.command, failed).await);
+        ProbeResult::failed(match sandbox_advice().filter(|_| !self.has_passed) {
+            Some(advice) => why.map(|why| format!("{why}; {advice}")),
+            None => why,
         })
     }
 }
@@ -66,9 +71,11 @@ pub(super) async fn try_once(
     user: Option<(u32, u32)>,
 ) -> ProbeResult {
     match Running::start_here(command, user) {
-        Ok((mut running, pipe)) => ProbeResult::Answered(
-            answer(&mut running, pipe, Instant::now() + timeout, timeout).await,
-        ),
+        Ok((mut running, pipe)) => {
+            let answer = answer(&mut running, pipe, Instant::now() + timeout, timeout).await;
+            let explain = |failed| interpreter::explain_here(command, failed).into();
+            ProbeResult::Answered(answer.map_err(explain))
+        }
         Err(error) => ProbeResult::NotRun(error),
     }
 }
@@ -80,7 +87,7 @@ async fn answer(
     pipe: pipe::Receiver,
     until: Instant,
     timeout: Duration,
-) -> Result<(), Explanation> {
+) -> Result<(), Failed> {
     let mut output = Output::new(pipe, |_: &str| {});
     let ended = tokio::select! {
         ended = timeout_at(until, running.end()) => ended,
@@ -88,5 +95,5 @@ async fn answer(
     };
     running.kill();
     let status = ended.unwrap_or_else(|_| Err(too_late(timeout)));
-    Ok(output.finish(running, status).await?)
+    output.finish(running, status).await
 }

@@ -10,6 +10,7 @@ use tokio::task::spawn_blocking;
 use vip_base::clock::tick;
 
 use crate::config::{HookKind, Hooks};
+use crate::process::interpreter;
 use crate::status::checks::HookProgram;
 use crate::status::registry::StatusRegistry;
 
@@ -66,8 +67,10 @@ fn obstacle(command: &str) -> Option<String> {
     {
         return None;
     }
-    let error = access(program, AccessFlags::X_OK).err()?;
-    Some(error.desc().to_owned())
+    match access(program, AccessFlags::X_OK) {
+        Ok(()) => interpreter::obstacle(program.as_ref()).map(str::to_owned),
+        Err(error) => Some(error.desc().to_owned()),
+    }
 }
 
 #[cfg(test)]

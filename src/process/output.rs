@@ -34,6 +34,8 @@ pub(crate) struct Failed {
     pub(crate) code: Option<i32>,
     /// The last non-empty line that the command printed; empty if there is none.
     pub(crate) last_line: String,
+    /// The likely cause, if the command names a script that could not start.
+    pub(crate) hint: Option<&'static str>,
 }
 
 impl From<String> for Failed {
@@ -46,8 +48,12 @@ impl From<String> for Failed {
 }
 
 impl From<Failed> for Explanation {
-    fn from(Failed { why, last_line, .. }: Failed) -> Self {
-        match last_line.as_str() {
+    fn from(failed: Failed) -> Self {
+        let why = match failed.hint {
+            Some(hint) => format!("{} ({hint})", failed.why),
+            None => failed.why,
+        };
+        match failed.last_line.as_str() {
             "" => why.into(),
             last_line => Self::quoting_output(format!("{why}, and said \"{last_line}\""), why),
         }
@@ -119,6 +125,7 @@ impl<F: FnMut(&str)> Output<F> {
             why,
             code,
             last_line,
+            hint: None,
         })
     }
 

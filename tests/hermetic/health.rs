@@ -184,6 +184,19 @@ async fn unreachable_health_url_makes_host_unhealthy() {
 }
 
 #[tokio::test]
+async fn health_script_with_windows_line_ends_gets_hint() {
+    let directory = tempfile::tempdir().unwrap();
+    let script = directory.path().join("check").display().to_string();
+    // The shell writes the script, because a file that this process has open cannot be executed.
+    let line = format!(r"printf '#!/bin/sh\r\n' >{script}; chmod +x {script}; {script}");
+    let mut host = Host::start(Some(command(&line)), None, &Server::consul());
+    let is_bad = |health: &Health| matches!(health, Health::Bad(_));
+    let health = tokio::time::timeout(GENEROUS, host.health.wait_for(is_bad)).await;
+    let text = format!("{:?}", *health.unwrap().unwrap());
+    assert!(text.contains("the script has Windows line ends"), "{text}");
+}
+
+#[tokio::test]
 async fn health_follows_exit_status_of_command() {
     let consul = Server::consul();
     let directory = tempfile::tempdir().unwrap();

@@ -136,6 +136,7 @@ mod tests {
             why: "health-command exited with status 1".to_owned(),
             code: Some(1),
             last_line: "é\"".repeat(MAX_OUTPUT_CHARS),
+            hint: None,
         });
         let sentence = format!("{failed}; see scripts.conf");
         let short = shorten_output(&sentence, PLAIN);
