@@ -53,8 +53,13 @@ impl RuntimeDirectory {
     /// set `RUNTIME_DIRECTORY` itself, because that would override a `RuntimeDirectory=` in a
     /// drop-in.
     pub(crate) fn variable() -> Option<String> {
+        Self::variable_in(|name| std::env::var(name).ok())
+    }
+
+    /// Like [`Self::variable`], for the `environment` of another process.
+    pub(crate) fn variable_in(environment: impl Fn(&str) -> Option<String>) -> Option<String> {
         let names = ["RUNTIME_DIRECTORY", "UNIT_RUNTIME_DIRECTORY"];
-        names.into_iter().find_map(|name| std::env::var(name).ok())
+        names.into_iter().find_map(environment)
     }
 
     /// Returns the first directory of `$RUNTIME_DIRECTORY`, or the default if the variable names

@@ -30,7 +30,6 @@ const COMPETITORS: [&str; 5] = ["vip-manager", "keepalived", "ucarp", "pacemaker
 /// Collects the facts about this host.
 pub(in crate::doctor) fn gather(config: &Config) -> HostFacts {
     let variable = RuntimeDirectory::variable();
-    let directory = RuntimeDirectory::of(variable.as_deref());
     let directories = RuntimeDirectory::all(variable.as_deref());
     let locks = Locks::read();
     let processes = processes();
@@ -40,6 +39,8 @@ pub(in crate::doctor) fn gather(config: &Config) -> HostFacts {
         .map(|group| (group.name().to_owned(), daemon(group)))
         .collect();
     let running = BTreeSet::from_iter(daemons.iter().filter_map(|(_, pid)| *pid.as_ref().ok()?));
+    let directory = daemons_directory(config, &directories, &locks, &running)
+        .unwrap_or_else(|| RuntimeDirectory::of(variable.as_deref()));
     let is_other = |one: &&SeenProcess| one.is_daemon() && !running.contains(&one.shown.pid);
     let others = Vec::from_iter(processes.iter().filter(is_other));
     let files = || config.groups.iter().map(|group| &group.file);
@@ -89,6 +90,31 @@ pub(in crate::doctor) fn gather(config: &Config) -> HostFacts {
         clock_source: clock_source(),
         suspended: suspended(),
     }
+}
+
+/// Returns the runtime directory of the daemon whose process IDs are in `running`: the one in which
+/// it holds a lock, or else the one in its environment. `None` if neither is known.
+fn daemons_directory(
+    config: &Config,
+    directories: &[RuntimeDirectory],
+    locks: &io::Result<Locks>,
+    running: &BTreeSet<u32>,
+) -> Option<RuntimeDirectory> {
+    let has_lock = |directory: &&RuntimeDirectory| {
+        config.groups.iter().any(|group| {
+            let lock = directory.lock_file(group.name());
+            matches!(locks, Ok(locks) if matches!(locks.holder(&lock), Ok(Some(_))))
+        })
+    };
+    directories.iter().find(has_lock).cloned().or_else(|| {
+        let environment = fs::read(format!("/proc/{}/environ", running.first()?)).ok()?;
+        let environment = String::from_utf8_lossy(&environment);
+        let variable = RuntimeDirectory::variable_in(|name| {
+            let mut variables = environment.split('\0');
+            variables.find_map(|one| Some(one.strip_prefix(name)?.strip_prefix('=')?.to_owned()))
+        });
+        Some(RuntimeDirectory::of(variable.as_deref()))
+    })
 }
 
 /// Finds the daemon that runs for a group: by its lock file, or else by its command line.
