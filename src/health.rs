@@ -44,7 +44,7 @@ pub(crate) use self::poll::GroupCheck;
 pub use self::poll::GroupChecks;
 pub(crate) use self::probe::ProbeResult;
 use self::probe::report_change;
-pub(crate) use self::unit::UNIT_ADVICE;
+pub(crate) use self::unit::{UNIT_ADVICE, wrapper};
 use self::url::TlsSettings;
 use crate::config::{CheckMode, Config, HealthTls, Probe};
 use crate::logging::TRANSITION;

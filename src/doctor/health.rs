@@ -13,6 +13,8 @@ use crate::process::command::SCRIPTS_DROP_IN;
 use crate::system::unit::Unit;
 use crate::wording::Wording;
 
+const IF_UNIT_MISSING: &str = "install the unit, or correct health-unit and reload";
+
 /// What is known about this host's health.
 #[derive(Clone, Debug)]
 pub(crate) struct HealthFacts {
@@ -125,11 +127,13 @@ fn evaluate_probe(
 /// service dies.
 pub(super) fn evaluate_unit(name: &str, unit: &Unit, findings: &mut Findings) {
     if unit.get("LoadState") == "not-found" {
-        findings.problem(
-            Subject::Health,
-            format!("the health check's unit {name} does not exist"),
-            "install the unit, or correct health-unit and reload",
-        );
+        // The result of the health check may already name this unit.
+        let is_about_unit = |what: &str| what.contains(&format!(" {name} "));
+        if !findings.has(|one| one.causes.contains(&Cause::UnitMissing) && is_about_unit(&one.what))
+        {
+            let what = format!("the health check's unit {name} does not exist");
+            findings.problem(Subject::Health, what, IF_UNIT_MISSING);
+        }
     } else if unit.get("SubState") == "exited" {
         let real = match unit.get("ConsistsOf") {
             "" => "the unit that runs the service".to_owned(),
@@ -137,7 +141,7 @@ pub(super) fn evaluate_unit(name: &str, unit: &Unit, findings: &mut Findings) {
         };
         findings.warning(
             Subject::Health,
-            format!("{name} is active without a process that systemd watches, so the health check passes even if the service dies"),
+            format!("{name} is active without a process that systemd watches, so the health check may pass even if the service dies"),
             format!("set health-unit to {real}, or add health-port; then reload"),
         );
     }
@@ -165,6 +169,14 @@ fn remedy(what: &ProbeTarget, why: &Explanation) -> String {
     if let Some(Cause::Tls { remedy }) = why.causes.iter().find(|cause| cause.is_tls()) {
         return remedy.clone();
     }
+    let part = why.causes.iter().find_map(|cause| {
+        let Cause::StoppedPart(name) = cause else {
+            return None;
+        };
+        Some(ProbeTarget::Unit(name.clone()))
+    });
+    // Starting a wrapper unit that is already active may not start the service behind it.
+    let what = part.as_ref().unwrap_or(what);
     let option = what.option();
     match what {
         ProbeTarget::Url(_)
@@ -172,6 +184,9 @@ fn remedy(what: &ProbeTarget, why: &Explanation) -> String {
         | ProbeTarget::LocalPort(_)
         | ProbeTarget::All(_) => {
             format!("start the service that is being checked, or correct --{option}")
+        }
+        ProbeTarget::Unit(_) if why.causes.contains(&Cause::UnitMissing) => {
+            IF_UNIT_MISSING.to_owned()
         }
         ProbeTarget::Unit(unit) if why.causes.contains(&Cause::UnitStarting) => {
             format!(

@@ -1,50 +1,48 @@
 //! Applier: the `health-unit` probe, which gets a service's state from `systemctl is-active`.
+//! For a [`wrapper`] unit, it also checks the services behind the wrapper.
 //!
 //! Inside the daemon's sandbox, `systemctl` cannot reach systemd, so `vip-elector-is-active.socket`
 //! runs it for us. If that socket is missing, we run `systemctl` directly. If that fails too, we
 //! only check whether the service has been started.
 
-use std::io;
+mod systemctl;
+pub(crate) mod wrapper;
+
 use std::path::Path;
 use std::time::Duration;
+use std::{io, mem};
 
 use futures_util::future::BoxFuture;
-use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWriteExt, BufReader};
-use tokio::net::UnixStream;
+use nix::errno::Errno;
+use nix::sys::signal::kill;
+use nix::unistd::Pid;
 use tokio::time::timeout;
 use tracing::warn;
 use vip_core::election::cause::Cause;
 use vip_store::explanation::Explanation;
 
+use self::systemctl::Systemctl;
 use super::probe::{HealthProbe, ProbeResult, too_late};
-use crate::process::command::Running;
 
 /// The advice shown to the operator when systemd cannot be queried.
 pub(crate) const UNIT_ADVICE: &str = "check that systemd responds and that this version's units \
     are installed, then run `systemctl enable --now vip-elector-is-active.socket`";
 
-const SOCKET: &str = "/run/vip-elector-is-active.sock";
-
 /// The directory in which systemd (236 and later) keeps a symlink for each service, from its start
 /// until it stops or fails. Aliases have none. It is on tmpfs, so reading it never blocks.
 const LINKS: &str = "/run/systemd/units";
 
-/// The maximum number of bytes read from the output of `systemctl is-active`.
-const LONGEST_ANSWER: u64 = 160;
-
-/// A systemd unit state such as `activating`, or the reason why the query failed.
-type State = Result<String, String>;
+/// The result of the check, or the reason why systemd could not be queried.
+type Answer = Result<Result<(), Explanation>, String>;
 
 /// A health probe that passes while a systemd service is active.
 pub(super) struct UnitProbe<'a> {
     name: &'a str,
     timeout: Duration,
-    /// The connection to the helper socket. It is reused, because systemd starts and logs a service
-    /// for each new connection.
-    connection: Option<UnixStream>,
+    inspector: Inspector,
     /// The query in flight. It is kept after a timeout, so that a slow response from systemd is
     /// still used by a later run.
-    pending_query: Option<BoxFuture<'a, (Option<UnixStream>, State)>>,
+    pending_query: Option<BoxFuture<'a, (Inspector, Answer)>>,
     has_answered: bool,
     /// Whether the unit has ever had a symlink in `LINKS`. If so, its name is not an alias, and a
     /// missing symlink means that it has stopped.
@@ -53,11 +51,11 @@ pub(super) struct UnitProbe<'a> {
 }
 
 impl<'a> UnitProbe<'a> {
-    pub(super) const fn new(name: &'a str, timeout: Duration) -> Self {
+    pub(super) fn new(name: &'a str, timeout: Duration) -> Self {
         Self {
             name,
             timeout,
-            connection: None,
+            inspector: Inspector::default(),
             pending_query: None,
             has_answered: false,
             had_link: false,
@@ -65,32 +63,37 @@ impl<'a> UnitProbe<'a> {
         }
     }
 
-    /// Queries the unit's state. Returns `None` on a timeout. Cancel safe.
-    async fn state(&mut self) -> Option<State> {
-        let start_query = || Box::pin(query_systemd(self.name, self.connection.take(), false)) as _;
-        let pending_query = self.pending_query.get_or_insert_with(start_query);
-        let (connection, state) = timeout(self.timeout, pending_query).await.ok()?;
-        (self.connection, self.pending_query) = (connection, None);
-        Some(state)
+    /// Checks the unit. Returns `None` on a timeout. Cancel safe.
+    async fn answer(&mut self) -> Option<Answer> {
+        let pending_query = self.pending_query.get_or_insert_with(|| {
+            let (name, mut inspector) = (self.name, mem::take(&mut self.inspector));
+            Box::pin(async move {
+                let answer = inspector.check(name).await;
+                (inspector, answer)
+            })
+        });
+        let (inspector, answer) = timeout(self.timeout, pending_query).await.ok()?;
+        (self.inspector, self.pending_query) = (inspector, None);
+        Some(answer)
     }
 }
 
 impl HealthProbe for UnitProbe<'_> {
     async fn run_probe(&mut self) -> ProbeResult {
-        let state = self.state().await;
+        let answer = self.answer().await;
         let link = link(self.name);
         self.had_link |= link.is_ok();
-        match state {
-            Some(Ok(state)) => {
+        match answer {
+            Some(Ok(result)) => {
                 self.has_answered = true;
-                state_to_result(&state)
+                ProbeResult::Answered(result)
             }
             // systemd has never answered our query. The socket unit that runs `systemctl` for us
             // may be missing, as with unit files from an earlier release. Such a host must still be
             // able to lead. So fall back to checking for the `invocation:` symlink that systemd
             // creates for each started unit.
             Some(Err(error)) if !self.has_answered => {
-                if !std::mem::replace(&mut self.has_warned, true) {
+                if !mem::replace(&mut self.has_warned, true) {
                     warn!(
                         unit = self.name,
                         error,
@@ -111,9 +114,13 @@ impl HealthProbe for UnitProbe<'_> {
 
 /// Queries the unit's state once. It uses the current thread, because spawning another may fail.
 pub(super) async fn try_once(name: &str, limit: Duration) -> ProbeResult {
-    match timeout(limit, query_systemd(name, None, true)).await {
-        Ok((_, Ok(state))) => state_to_result(&state),
-        Ok((_, Err(why))) => match link(name) {
+    let mut inspector = Inspector {
+        systemctl: Systemctl::on_this_thread(),
+        has_process: false,
+    };
+    match timeout(limit, inspector.check(name)).await {
+        Ok(Ok(result)) => ProbeResult::Answered(result),
+        Ok(Err(why)) => match link(name) {
             Ok(()) => unknown(&why),
             missing => ProbeResult::Answered(missing),
         },
@@ -121,85 +128,73 @@ pub(super) async fn try_once(name: &str, limit: Duration) -> ProbeResult {
     }
 }
 
-/// Converts a unit state to a probe result, passing the states for which `is-active` exits with 0.
-/// The exit status itself is not used, because it is always 0 in a chroot.
-fn state_to_result(state: &str) -> ProbeResult {
-    ProbeResult::Answered(match state {
+/// Makes the queries that one run of the check needs.
+#[derive(Default)]
+struct Inspector {
+    systemctl: Systemctl,
+    /// Whether the unit has had a process of its own since it last became active. It is then no
+    /// wrapper, and each run needs only one query.
+    has_process: bool,
+}
+
+impl Inspector {
+    async fn check(&mut self, name: &str) -> Answer {
+        let state = self.systemctl.state(name).await?;
+        if let Err(why) = state_to_result(&state) {
+            self.has_process = false;
+            // systemd reports a unit that does not exist as inactive, or in old versions as unknown.
+            let is_missing = matches!(state.as_str(), "inactive" | "unknown")
+                && (self.systemctl.show(name).await)
+                    .is_ok_and(|unit| unit.get("LoadState") == "not-found");
+            return Ok(Err(match is_missing {
+                true => Explanation::from("does not exist").with(Cause::UnitMissing),
+                false => why,
+            }));
+        }
+        if self.has_process {
+            return Ok(Ok(()));
+        }
+        let unit = self.systemctl.show(name).await?;
+        self.has_process = unit.get("SubState") == "running";
+        let mut stopped = Vec::new();
+        for name in wrapper::parts(&unit) {
+            let part = self.systemctl.show(&name).await?;
+            if state_to_result(part.get("ActiveState")).is_ok() || is_alive(part.get("PIDFile")) {
+                return Ok(Ok(()));
+            }
+            stopped.push((name, part));
+        }
+        Ok(wrapper::without_running_part(&stopped))
+    }
+}
+
+/// Returns whether `pid_file` names a process that exists. For a stopped unit, this shows that
+/// another program, such as Patroni or `pg_ctl`, has started the service since.
+fn is_alive(pid_file: &str) -> bool {
+    // Read only a regular file on tmpfs, because this thread must not block.
+    let path = Path::new(pid_file);
+    let text =
+        (path.starts_with("/run") && path.is_file()).then(|| vip_base::file::read_text(path));
+    let pid = text.and_then(|text| text.ok()?.lines().next()?.trim().parse().ok());
+    pid.filter(|pid| *pid > 0)
+        .is_some_and(|pid| kill(Pid::from_raw(pid), None) != Err(Errno::ESRCH))
+}
+
+/// Converts a unit state to the check's result, passing the states for which `is-active` exits with
+/// 0. The exit status itself is not used, because it is always 0 in a chroot.
+fn state_to_result(state: &str) -> Result<(), Explanation> {
+    match state {
         "active" | "reloading" | "refreshing" => Ok(()),
         "inactive" => Err("is not running".into()),
         state => Err(Explanation::new(
             format!("is not running ({state})"),
             Vec::from_iter((state == "activating").then_some(Cause::UnitStarting)),
         )),
-    })
+    }
 }
 
 fn unknown(why: &str) -> ProbeResult {
     ProbeResult::NotRun(format!("cannot be checked, because systemctl {why}"))
-}
-
-/// Queries a unit's state through the helper socket, or else by running `systemctl`. Also returns
-/// the connection if it can be reused.
-async fn query_systemd(
-    name: &str,
-    connection: Option<UnixStream>,
-    on_this_thread: bool,
-) -> (Option<UnixStream>, State) {
-    match query_socket(name, connection).await {
-        // Drop the connection after a truncated line, whose rest would be read as the next
-        // response.
-        Ok((connection, line)) => (line.ends_with('\n').then_some(connection), state_in(&line)),
-        Err(_) => (None, run_systemctl(name, on_this_thread).await),
-    }
-}
-
-async fn query_socket(
-    name: &str,
-    connection: Option<UnixStream>,
-) -> io::Result<(UnixStream, String)> {
-    let mut connection = match connection {
-        Some(connection) => connection,
-        None => UnixStream::connect(SOCKET).await?,
-    };
-    connection.write_all(format!("{name}\n").as_bytes()).await?;
-    let line = first_line(&mut connection).await?;
-    Ok((connection, line))
-}
-
-async fn run_systemctl(name: &str, on_this_thread: bool) -> State {
-    // `SYSTEMD_IGNORE_CHROOT` is needed because systemctl mistakes a sandbox that hides PID 1 for a
-    // chroot. Quoting is safe, since the configuration rejects quotes in unit names.
-    let command = format!(
-        "SYSTEMD_IGNORE_CHROOT=1 SYSTEMD_LOG_LEVEL=err exec systemctl is-active -- '{name}'"
-    );
-    let (mut running, output) = match on_this_thread {
-        true => Running::start_here(&command, None)?,
-        false => Running::start_with(&command, &[]).await?,
-    };
-    let line = first_line(output).await;
-    running.end().await?;
-    state_in(&line.map_err(|error| format!("did not respond: {error}"))?)
-}
-
-async fn first_line(from: impl AsyncRead + Unpin) -> io::Result<String> {
-    let mut line = Vec::new();
-    match BufReader::new(from.take(LONGEST_ANSWER))
-        .read_until(b'\n', &mut line)
-        .await?
-    {
-        0 => Err(io::ErrorKind::UnexpectedEof.into()),
-        _ => Ok(String::from_utf8_lossy(&line).into_owned()),
-    }
-}
-
-/// Parses a line from `systemctl is-active`. A state is one lowercase word; anything else is an
-/// error message.
-fn state_in(line: &str) -> State {
-    let line = line.trim();
-    match !line.is_empty() && line.bytes().all(|byte| byte.is_ascii_lowercase()) {
-        true => Ok(line.to_owned()),
-        false => Err(format!("printed {line:?}")),
-    }
 }
 
 fn link(name: &str) -> Result<(), Explanation> {
@@ -221,9 +216,7 @@ mod tests {
     #[test]
     fn systemd_unit_is_reported_as_starting_only_in_activating_state() {
         for state in ["activating", "deactivating", "inactive", "failed"] {
-            let ProbeResult::Answered(Err(why)) = state_to_result(state) else {
-                panic!("{state} passes")
-            };
+            let why = state_to_result(state).unwrap_err();
             assert_eq!(why.causes == [Cause::UnitStarting], state == "activating");
         }
     }

@@ -11,13 +11,28 @@ pub(crate) const DAEMONS: [&str; 3] = [
 
 const PROPERTIES: &str = "--property=Id,LoadState,ActiveState,SubState,UnitFileState,WantedBy,Result,StatusText,NRestarts,MainPID,\
      ExecMainStartTimestampMonotonic,ExecStart,User,Group,DynamicUser,SupplementaryGroups,AmbientCapabilities,ProtectHome,PrivateTmp,\
-     Requires,BindsTo,PartOf,ConsistsOf,Restart,KillMode,Environment";
+     Requires,BindsTo,PartOf,ConsistsOf,Restart,KillMode,Environment,ActiveEnterTimestampMonotonic";
 
 /// What `systemctl show` prints about a unit: one property on each line.
 pub(crate) struct Unit(pub(crate) String);
 
 pub(crate) fn has_systemd() -> bool {
     Path::new("/run/systemd/system").exists()
+}
+
+/// Returns the name of the systemd service that this process belongs to, if any.
+pub(crate) fn own() -> Option<String> {
+    let groups = std::fs::read_to_string("/proc/self/cgroup").ok()?;
+    let mut names = groups.lines().filter_map(|line| line.rsplit('/').next());
+    Some(names.find(|name| name.ends_with(".service"))?.to_owned())
+}
+
+/// Returns whether this process is a step of a unit, such as its `ExecStartPre=`. That is assumed if
+/// systemd has started the process directly, or if the process belongs to a unit of vip-elector.
+pub(crate) fn runs_this_process() -> bool {
+    std::env::var_os("INVOCATION_ID").is_some()
+        && (std::os::unix::process::parent_id() == 1
+            || own().is_some_and(|name| name.starts_with("vip-elector")))
 }
 
 /// Returns the units that match `names`. A glob pattern matches only units that are started or
@@ -64,6 +79,12 @@ impl Unit {
     pub(crate) fn command_line(&self) -> Option<impl Iterator<Item = &str>> {
         let (_, words) = self.get("ExecStart").split_once("argv[]=")?;
         Some(words.split_once(" ; ")?.0.split(' '))
+    }
+
+    /// Returns the path of the program in each `ExecStart=`.
+    pub(crate) fn programs(&self) -> impl Iterator<Item = &str> {
+        let commands = self.0.lines();
+        commands.filter_map(|line| line.strip_prefix("ExecStart={ path=")?.split(' ').next())
     }
 
     /// Returns whether the unit starts at boot.

@@ -29,6 +29,12 @@ pub(crate) fn trials() -> Vec<Trial> {
             released,
         ),
         trial("health_unit_needs_no_socket_as_root", as_root),
+        trial("health_unit_follows_services_behind_wrapper", wrapper),
+        trial(
+            "health_unit_follows_wrapper_without_socket",
+            wrapper_as_root,
+        ),
+        trial("health_unit_that_does_not_exist_is_reported", missing),
         trial(
             "health_unit_socket_treats_input_as_unit_name_and_never_as_command",
             bad_lines,
@@ -105,6 +111,81 @@ fn names(site: &Site) -> Outcome {
         site.wait_for_status(UNIT, "is not running")?;
         site.systemctl(&["start", unit])?;
     }
+    Ok(())
+}
+
+fn wrapper(site: &Site) -> Outcome {
+    const ONE: &str = r"'pg@1\x2da'";
+    prepare(site, "[pg, once, worker]")?;
+    let oneshot =
+        |program| format!("[Service]\nType=oneshot\nRemainAfterExit=yes\nExecStart={program}\n");
+    // `After=` keeps the parts loaded without starting them.
+    let wrapper = format!(
+        "[Unit]\nAfter=pg@1\\x2da.service pg@2.service\n{}",
+        oneshot("/bin/true")
+    );
+    site.write("/etc/systemd/system/pg.service", &wrapper)?;
+    let part =
+        "[Unit]\nPartOf=pg.service\n[Service]\nExecStart=/bin/sleep 1000\nPIDFile=/run/pg.pid\n";
+    site.write("/etc/systemd/system/pg@.service", part)?;
+    // A oneshot service that does real work is no wrapper, so its failed part must not matter.
+    site.write(
+        "/etc/systemd/system/worker.service",
+        &oneshot("/bin/sleep 0"),
+    )?;
+    let extra = "[Unit]\nPartOf=worker.service\n[Service]\nExecStart=/bin/false\n";
+    site.write("/etc/systemd/system/extra.service", extra)?;
+    shell(
+        site,
+        "systemctl daemon-reload; systemctl start pg once worker extra",
+    )?;
+    site.wait_for("extra", "ActiveState", |state| state == "failed")?;
+    site.systemctl(&["start", TEMPLATE])?;
+    site.wait_for_address(VIP, true)?;
+    for (script, leads) in [
+        // No part has ever run, as when Patroni runs the database.
+        ("true".to_owned(), true),
+        (format!("systemctl start {ONE} pg@2"), true),
+        ("systemctl stop pg@2".to_owned(), true),
+        (format!("systemctl kill -s KILL {ONE}"), false),
+        (format!("systemctl start {ONE}"), true),
+        (format!("systemctl stop {ONE}"), false),
+        // Another program starts the service that systemd has run before, and the service dies.
+        ("systemd-run --unit=other sleep 1000; systemctl show --value -p MainPID other >/run/pg.pid".to_owned(), true),
+        ("systemctl stop other".to_owned(), false),
+    ] {
+        shell(site, &script)?;
+        await_tries(site)?;
+        site.wait_for_address(VIP, leads)
+            .map_err(|error| format!("after {script}: {error}"))?;
+    }
+    site.wait_for_entry(
+        TEMPLATE,
+        r"its service pg@1\x2da.service is not running (failed)",
+        1,
+    )?;
+    assert!(!has_logged(site, "cannot query systemd")?);
+    Ok(())
+}
+
+fn wrapper_as_root(site: &Site) -> Outcome {
+    shell(site, &format!("rm /etc/systemd/system/{SOCKET}"))?;
+    site.drop_in(TEMPLATE, "[Service]\nDynamicUser=no\n")?;
+    wrapper(site)
+}
+
+fn missing(site: &Site) -> Outcome {
+    prepare(site, "dbb")?;
+    site.systemctl(&["start", TEMPLATE])?;
+    site.wait_for_status(TEMPLATE, "health-unit dbb.service does not exist")?;
+    let report = site.run(&["sh", "-c", "vip-elector doctor --verbose || true"])?;
+    assert!(report.contains("install the unit"), "{report}");
+    assert!(!report.contains("systemctl start dbb"), "{report}");
+    // The daemon's runtime directory differs from the default that `doctor` itself would use.
+    assert!(
+        report.contains("/run/vip-elector@web is writable"),
+        "{report}"
+    );
     Ok(())
 }
 

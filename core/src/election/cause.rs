@@ -48,6 +48,10 @@ pub enum Cause {
     TlsSuspected,
     /// The systemd unit of a health probe is still starting.
     UnitStarting,
+    /// The systemd unit of a health probe does not exist.
+    UnitMissing,
+    /// The systemd unit of a health probe is a wrapper, and its part with this name is not running.
+    StoppedPart(String),
 }
 
 impl Cause {

@@ -73,9 +73,7 @@ impl Examination {
     ) -> io::Result<()> {
         let (config, host) = (&self.config, &self.host);
         host::evaluate_listen(gather::host::unserved_listen(config, host), findings);
-        for (name, unit) in gather::health::units(config) {
-            health::evaluate_unit(name, &unit, findings);
-        }
+        let units = gather::health::units(config);
         // Skip the health findings in Patroni mode if no health check is configured. The assessment
         // of whether a failover would work already reports this host's health in that case.
         if config.follow.is_none() || config.probe.is_some() {
@@ -83,6 +81,9 @@ impl Examination {
             let facts = gather::health::gather(config, host, reports, self.user, is_harmless)?;
             health::evaluate(&facts, findings);
             health::evaluate_keepalived_stops(&self.stops, findings);
+        }
+        for (name, unit) in units {
+            health::evaluate_unit(name, &unit, findings);
         }
         fence::evaluate(&common.fence, findings);
         open_store::evaluate(config.store, &common.open_at, findings);

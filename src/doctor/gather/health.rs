@@ -10,7 +10,7 @@ use tokio::runtime::Builder;
 use crate::config::{Config, Probe, ProbeTarget};
 use crate::doctor::health::HealthFacts;
 use crate::doctor::host;
-use crate::health::{ProbeResult, is_of_check, script, try_once};
+use crate::health::{ProbeResult, is_of_check, script, try_once, wrapper};
 use crate::process::privileges::{self, FileRights};
 use crate::status::GroupReport;
 use crate::system::unit::{Unit, has_systemd};
@@ -41,7 +41,8 @@ pub(in crate::doctor) fn stops_of_keepalived(
 }
 
 /// Returns the configured name and the systemd properties of each unit that the health check
-/// monitors.
+/// monitors. A wrapper around one service that this host uses is omitted, because the check then
+/// follows that service.
 pub(in crate::doctor) fn units(config: &Config) -> Vec<(&str, Unit)> {
     let parts = config.probe.iter().flat_map(|probe| probe.what.parts());
     let units = parts.filter(|_| has_systemd()).filter_map(|part| {
@@ -50,7 +51,11 @@ pub(in crate::doctor) fn units(config: &Config) -> Vec<(&str, Unit)> {
         };
         Some((name.as_str(), Unit::named(name)?))
     });
-    units.collect()
+    let follows_service = |unit: &Unit| match &wrapper::parts(unit)[..] {
+        [only] => Unit::named(only).is_some_and(|part| wrapper::is_in_use(&part)),
+        _ => false,
+    };
+    units.filter(|(_, unit)| !follows_service(unit)).collect()
 }
 
 /// Collects this host's health from the daemon's `reports`, and by running the health check once.
