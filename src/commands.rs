@@ -106,7 +106,8 @@ pub fn exit_code(error: &anyhow::Error) -> ExitCode {
         error.downcast_ref::<operate::Error>(),
         Some(operate::Error::NoSuchGroup(_))
     );
-    if is_no_group || error.is::<Problems>() || error.is::<SettingsError>() {
+    let is_invalid = error.is::<Problems>() || error.is::<check::DependsOnVip>();
+    if is_no_group || is_invalid || error.is::<SettingsError>() {
         return cli::EXIT_USAGE.into();
     }
     ExitCode::FAILURE

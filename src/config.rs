@@ -46,6 +46,7 @@ mod store;
 mod text;
 mod texts;
 mod usable;
+mod vip_dependency;
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
@@ -85,6 +86,7 @@ pub use self::text::keyword;
 pub(crate) use self::text::{is_command, parse_bool};
 pub(crate) use self::texts::Texts;
 pub use self::usable::load_usable;
+pub(crate) use self::vip_dependency::VipDependency;
 use crate::wording::{self, Wording};
 
 /// A validated configuration of the daemon.

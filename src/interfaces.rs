@@ -14,6 +14,10 @@ use vip_netlink::{Link, Netlink, Tables};
 /// commands call `getifaddrs` instead, since blocking does them no harm.
 static NETLINK: OnceLock<Arc<Netlink>> = OnceLock::new();
 
+/// The flags of `lo` and of dummy interfaces.
+const WITHOUT_NEIGHBOURS: InterfaceFlags =
+    InterfaceFlags::IFF_LOOPBACK.union(InterfaceFlags::IFF_NOARP);
+
 /// Makes this module use the cache of `netlink` from now on, or that of a new connection if it is
 /// `None`.
 pub(crate) async fn follow(netlink: Option<Arc<Netlink>>) {
@@ -85,10 +89,43 @@ pub(crate) fn exposes_address(address: IpAddr) -> bool {
         links.any(|link| tables.at(link.index, address).next().is_some())
     });
     in_tables.unwrap_or_else(|| {
-        let hidden = InterfaceFlags::IFF_LOOPBACK | InterfaceFlags::IFF_NOARP;
         let mut entries = getifaddrs().into_iter().flatten();
-        entries.any(|entry| ip(&entry) == Some(address) && !entry.flags.intersects(hidden))
+        entries
+            .any(|entry| ip(&entry) == Some(address) && !entry.flags.intersects(WITHOUT_NEIGHBOURS))
     })
+}
+
+/// Returns whether this host has `address` on `lo` or a dummy interface, where load balancers keep
+/// a copy on every host. A copy on `moves_on`, the interface on which the leader adds the VIP, does
+/// not count.
+pub(crate) fn has_permanent_copy(address: IpAddr, moves_on: Option<&str>) -> bool {
+    let in_tables = read_cached(|tables| {
+        let mut links = tables.links().filter(|link| !link.has_neighbours());
+        links.any(|link| {
+            Some(link.name.as_str()) != moves_on && tables.at(link.index, address).next().is_some()
+        })
+    });
+    in_tables.unwrap_or_else(|| {
+        let mut entries = getifaddrs().into_iter().flatten();
+        entries.any(|entry| {
+            // The name of an IPv4 address with a label is that label, such as `lo:1`.
+            let interface = entry.interface_name.split(':').next();
+            ip(&entry) == Some(address)
+                && entry.flags.intersects(WITHOUT_NEIGHBOURS)
+                && interface != moves_on
+        })
+    })
+}
+
+/// Returns the name of a network interface if none of this host's interfaces has a carrier, apart
+/// from `lo` and dummy interfaces. Prefers an interface that has an IP address.
+pub(crate) fn only_dead_link() -> Option<String> {
+    read_cached(|tables| {
+        let links = || tables.links().filter(|link| link.has_neighbours());
+        let ethernet = links().filter(|link| link.mac.is_some());
+        let dead = ethernet.min_by_key(|link| tables.networks(link.index).next().is_none())?;
+        links().all(|link| !link.carrier).then(|| dead.name.clone())
+    })?
 }
 
 pub(crate) fn ip(one: &InterfaceAddress) -> Option<IpAddr> {

@@ -14,13 +14,19 @@ use vip_store::validity::Validity;
 
 use super::load_config;
 use crate::cli::{self, Cli, Command};
-use crate::config::{self, Config, Flags, KernelLease, Problems, Sources};
+use crate::config::{self, Config, Flags, KernelLease, Problems, Sources, VipDependency};
 use crate::daemon;
 use crate::doctor::acl;
+use crate::interfaces::has_permanent_copy;
 use crate::operate::{self, Settings};
 use crate::status::takeover;
 use crate::system::unit::{self, DAEMONS, Unit};
 use crate::vip::fence;
+
+/// The error of `check-config` for settings that depend on the VIP itself.
+#[derive(Debug, thiserror::Error)]
+#[error("{}", Vec::from_iter(.0.iter().map(ToString::to_string)).join("\n"))]
+pub(super) struct DependsOnVip(Vec<VipDependency>);
 
 /// Returns the output of `check-config` for the configuration named on the command line.
 ///
@@ -123,7 +129,14 @@ fn load(
 /// behaviour.
 fn describe(cli: &Cli, config: &Config) -> anyhow::Result<String> {
     refuse_expired_ca(config)?;
+    let dependencies = config.vip_dependencies(has_permanent_copy);
+    // The daemon starts despite these settings. So do not fail a unit or a package upgrade that runs
+    // this check first, which would leave the host without a daemon, or with the old version.
+    if !dependencies.is_empty() && !unit::runs_this_process() {
+        return Err(DependsOnVip(dependencies).into());
+    }
     let mut text = config.describe();
+    text.extend(dependencies.iter().map(|one| format!("warning: {one}\n")));
     text.extend(port_clash(cli, config).map(|clash| format!("warning: {clash}\n")));
     if cli.follows() {
         return Ok(text + &describe_kernel_support(config));

@@ -86,7 +86,7 @@ fn assemble(reader: &mut Reader<'_>) -> Option<Config> {
         [file] if manage_vip && !reader.flags.has_many_groups() => directory::compare(file, reader),
         _ => Vec::new(),
     };
-    let long_times = relations::check(reader, &process, &drafts, probe.as_ref(), peers);
+    let long_times = relations::check(reader, &process, &drafts, peers);
     let follow = follow.and_then(|follow| follow.finish(reader, drafts.first(), access.as_ref()));
     let is_routed = matches!(&follow, Some(follow) if !follow.params.is_managed);
     // Allocate a new vector: `collect` would reuse the allocation of the drafts, which are much

@@ -2,10 +2,9 @@
 //! and of the leader's lease, and the groups are checked for conflicts with one another.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::{IpAddr, SocketAddr};
+use std::net::IpAddr;
 use std::time::Duration;
 
-use url::Host;
 use vip_core::election::lease::{self, MAX_LOCK_DELAY};
 use vip_store::access::StoreKind;
 
@@ -14,12 +13,12 @@ use super::file::File;
 use super::group::Draft;
 use super::layers::Reader;
 use super::options::{CHECK_ID, CHECK_MODE, KERNEL_LEASE, LIVENESS_TTL, LOCK_DELAY, TTL};
-use super::origin::{Origin, Sourced, Written};
+use super::origin::{Origin, Written};
 use super::process::Process;
 use super::report::{Fault, Findings, WarningKind};
 use super::scale::{LongTimes, MANY_GROUPS, MANY_IPV6_ADDRESSES};
 use super::session::{MAX_TTL, MIN_LOCK_DELAY_WITHOUT_VOTERS, MIN_TTL};
-use super::{CheckMode, KernelLease, Peers, Probe, ProbeTarget};
+use super::{CheckMode, KernelLease, Peers};
 
 /// With a shorter TTL, a busy agent or host would be mistaken for a dead daemon.
 const MIN_LIVENESS_TTL: Duration = Duration::from_secs(1);
@@ -47,7 +46,6 @@ pub(super) fn check(
     reader: &mut Reader<'_>,
     process: &Process,
     groups: &[Draft<'_>],
-    probe: Option<&Sourced<Probe>>,
     peers: Option<Peers>,
 ) -> Option<LongTimes> {
     let (store, manage_vip, findings) = (reader.store, reader.manage_vip, &mut reader.findings);
@@ -73,9 +71,6 @@ pub(super) fn check(
         check_liveness(by_kernel, group, findings);
         check_consul_check(process, group, &mut earlier, findings);
         check_unique(group, &mut earlier, findings);
-    }
-    if let Some(probe) = probe.filter(|_| manage_vip) {
-        check_probe(probe, &earlier, findings);
     }
     if store == StoreKind::Etcd {
         check_lock_keys(groups, &earlier, findings);
@@ -235,29 +230,6 @@ fn check_lock_keys(groups: &[Draft<'_>], all: &Earlier<'_>, findings: &mut Findi
         {
             let other = other.origin();
             findings.problem("trigger-key", key, Fault::KeyOfALock { other });
-        }
-    }
-}
-
-fn check_probe(probe: &Sourced<Probe>, groups: &Earlier<'_>, findings: &mut Findings) {
-    for part in probe.value.what.parts() {
-        // The warning is logged and published, so it quotes only the IP and port of a URL.
-        let address: SocketAddr = match part {
-            ProbeTarget::Url(url) => match (url.host(), url.port_or_known_default()) {
-                (Some(Host::Ipv4(host)), Some(port)) => (host, port).into(),
-                (Some(Host::Ipv6(host)), Some(port)) => (host, port).into(),
-                (Some(Host::Domain(_)) | None, _) | (_, None) => continue,
-            },
-            ProbeTarget::Port(address) => *address,
-            ProbeTarget::Command(_)
-            | ProbeTarget::Unit(_)
-            | ProbeTarget::LocalPort(_)
-            | ProbeTarget::Interface(_)
-            | ProbeTarget::All(_) => continue,
-        };
-        if groups.addresses.contains_key(&address.ip()) {
-            let written = probe.with_value(address);
-            findings.warning(part.option(), &written, WarningKind::ProbesVirtualIp);
         }
     }
 }

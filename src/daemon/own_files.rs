@@ -12,10 +12,12 @@ use tokio::task::spawn_blocking;
 use vip_base::clock::tick;
 
 use super::checks::{LOCAL_CHECK_INTERVAL, REMOTE_CHECK_INTERVAL};
-use crate::config::{Config, Problems, Texts};
+use crate::config::{Config, Problems, Texts, VipDependency};
+use crate::interfaces::has_permanent_copy;
 use crate::status::registry::StatusRegistry;
 use crate::status::verdict::drift::{self, Settings};
 use crate::status::verdict::repair_delay::REPAIR_DELAY;
+use crate::system::unit;
 
 /// Rereads the configuration from the same sources as at startup. May block.
 pub(crate) type Reread =
@@ -50,10 +52,18 @@ impl OwnFiles {
         // more than 100 groups, `pause` is `None` and no report is written.
         let groups = active.groups.iter().filter(|_| self.pause.is_some());
         let settings = groups.map(|group| (group.name().to_owned(), Settings::of(active, group)));
-        self.registry.update_checks(|checks| {
-            checks.settings = settings.collect();
-            checks.of_settings = drift::checks_of_address(active);
-        });
+        self.registry
+            .update_checks(|checks| checks.settings = settings.collect());
+    }
+
+    /// Publishes the `active` settings that depend on a VIP, and returns them. The result can change
+    /// without a reload, because a permanent copy of the VIP may be added at any time.
+    pub(super) fn check_settings(&self, active: &Config) -> Vec<VipDependency> {
+        let found = active.vip_dependencies(has_permanent_copy);
+        let reasons = Vec::from_iter(found.iter().map(drift::depends_on_vip));
+        self.registry
+            .update_checks(|checks| checks.of_settings = reasons);
+        found
     }
 
     /// Waits until the next check of the configuration files is due.
@@ -75,6 +85,7 @@ impl OwnFiles {
         texts: Arc<Texts>,
         was_refused: bool,
     ) {
+        self.check_settings(active);
         let Some(pause) = &mut self.pause else { return };
         let reread = Arc::clone(reread);
         let read = move || reread().map(|config| (Edit::between(&texts, &config.texts), config));
@@ -138,14 +149,10 @@ impl Edit {
         let about = file.ancestors().find_map(|path| fs::metadata(path).ok());
         let changed = about.and_then(|metadata| u64::try_from(metadata.ctime()).ok());
         let age = changed.and_then(|at| (UNIX_EPOCH + Duration::from_secs(at)).elapsed().ok());
-        let groups = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
-        let unit = groups.lines().filter_map(|line| line.rsplit('/').next());
         Some(Self {
             file: file.to_owned(),
             has_lasted: age.is_none_or(|age| age > REPAIR_DELAY),
-            unit: unit
-                .map(str::to_owned)
-                .find(|name| name.ends_with(".service")),
+            unit: unit::own(),
         })
     }
 }

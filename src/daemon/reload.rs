@@ -22,6 +22,7 @@ use super::store::AccessError;
 use super::{reload_addresses, reload_guard};
 use crate::config::{Config, Group, HealthTls, Hooks, MetricsDetail, Texts};
 use crate::health;
+use crate::interfaces::has_permanent_copy;
 use crate::logging::{Logging, TRANSITION};
 use crate::status::RefusedReload;
 use crate::status::registry::StatusRegistry;
@@ -116,6 +117,9 @@ impl<A: Send + 'static> Reloading<A> {
         mut requests: mpsc::Receiver<ReloadRequest>,
     ) {
         let mut files = OwnFiles::new(self.registry.clone(), &self.active_config);
+        for setting in files.check_settings(&self.active_config) {
+            warn!("{setting}");
+        }
         loop {
             let request = tokio::select! {
                 biased;
@@ -165,6 +169,9 @@ impl<A: Send + 'static> Reloading<A> {
         }
         if let Err(too_few) = OpenFiles::of(&config).check() {
             return Err(vec![too_few.to_string()]);
+        }
+        if let settings @ [_, ..] = &config.vip_dependencies(has_permanent_copy)[..] {
+            return Err(settings.iter().map(ToString::to_string).collect());
         }
         if let Some(prober) = &self.prober {
             reload_addresses::check(&self.active_config, &config, &self.registry, prober).await?;

@@ -6,8 +6,9 @@ use std::collections::BTreeSet;
 use vip_store::access::Endpoint;
 
 use super::report::{Findings, Subject};
-use crate::config::{Config, Problems};
+use crate::config::{Config, Problems, WarningKind};
 use crate::daemon::OpenFiles;
+use crate::interfaces::has_permanent_copy;
 use crate::operate::{MAX_LISTED_GROUPS, listed};
 use crate::status::GroupReport;
 
@@ -37,10 +38,20 @@ pub(super) fn evaluate(
              a stopped one cannot start, and doctor cannot check the new settings",
         );
     }
-    if config.all_warnings().next().is_none() && mistakes.is_none() {
+    let dependencies = config.vip_dependencies(has_permanent_copy);
+    for setting in &dependencies {
+        findings.problem(Subject::Configuration, setting.what(), setting.remedy());
+    }
+    // Monitoring needs a status port on the network, and `doctor` cannot see whether a firewall
+    // protects the port. The log and `check-config` still warn about it.
+    let own = config.warnings.iter();
+    let own = own.filter(|warning| warning.kind != WarningKind::ListensOnNetwork);
+    let of_directory = config.directory_warnings.iter().map(ToString::to_string);
+    let warnings = Vec::from_iter(own.map(ToString::to_string).chain(of_directory));
+    if warnings.is_empty() && dependencies.is_empty() && mistakes.is_none() {
         findings.ok(Subject::Configuration, "the configuration is valid");
     }
-    for warning in config.all_warnings() {
+    for warning in warnings {
         findings.warning(
             Subject::Configuration,
             warning,
@@ -56,7 +67,9 @@ pub(super) fn evaluate(
             "under systemd, check the unit's limit instead: systemctl show --property=LimitNOFILE UNIT",
         );
     }
-    evaluate_endpoints(config, findings);
+    if dependencies.is_empty() {
+        evaluate_endpoints(config, findings);
+    }
 }
 
 /// Reports that the daemon refused its last reload, and lists the settings that differ between the

@@ -13,7 +13,6 @@ use super::certificates::KeyPair;
 use super::site::{ADDRESSES, FORMAT, JoinFile, Machine, Site};
 use super::{files, init_changes, init_groups, init_steps, print_line, refuse, system};
 use crate::cli::setup::Init;
-use crate::config::WarningKind;
 
 const CA_KEY: &str = "ca-key.pem";
 const SITE: &str = "site.json";
@@ -246,9 +245,9 @@ fn configuration_problems(
     for group in &join.machine.groups {
         match files::load(join, group) {
             Ok(config) => {
-                let all = config.warnings.iter();
-                for found in all.filter(|warning| warning.kind == WarningKind::ProbesVirtualIp) {
-                    let warning = format!("warning: {}", found.clone().without_origin());
+                // Only warn, because the hosts may have a permanent copy of the VIP.
+                for found in config.vip_dependencies(|_, _| false) {
+                    let warning = format!("warning: {found}");
                     if !warnings.contains(&warning) {
                         warnings.push(warning);
                     }

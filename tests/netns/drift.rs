@@ -64,7 +64,9 @@ fn settings(cluster: &mut Cluster, leader: &str, standby: &str) -> TestResult {
 
     let asked = format!("{}:81", cluster.vip());
     let options = format!("health-url: 'http://{asked}/SECRET', health-mode: prefer");
-    reload(cluster, standby, &options)?;
+    // A reload refuses this check, but a daemon starts with it.
+    configure(cluster.host(standby)?, &options)?;
+    restart(cluster, standby, site_daemon())?;
     let what = format!("{standby}: health-url checks the VIP itself ({asked}),");
     until_all(cluster, |verdict| {
         has_risk(verdict, "checks-address", &what)

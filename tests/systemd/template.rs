@@ -20,6 +20,10 @@ pub(crate) fn trials() -> Vec<Trial> {
         ),
         trial("etcd_drop_in_provides_certificates", on_etcd),
         trial(
+            "check_at_own_vip_blocks_neither_start_nor_upgrade",
+            check_at_own_vip,
+        ),
+        trial(
             "secrets_drop_in_lets_reload_change_store_user",
             secrets_of_a_group,
         ),
@@ -61,6 +65,37 @@ file,
 /// Runs a command that must fail, and returns all that it has printed.
 fn failing(site: &Site, command: &str) -> Result<String, Box<dyn Error>> {
     site.run(&["sh", "-c", &format!("! {command} 2>&1")])
+}
+
+fn check_at_own_vip(site: &Site) -> Outcome {
+    const WEB: &str = "vip-elector@web.service";
+    const FILE: &str = "/etc/vip-elector/web.yml";
+    let own =
+        format!("vip-elector: {{manage-vip: true, health-mode: prefer, health-port: '{VIP}:1'}}\n");
+    site.group(FILE, KEY, VIP, &own)?;
+    let check = format!("vip-elector check-config --config={FILE}");
+    assert!(failing(site, &check)?.contains("checks the VIP itself"));
+    site.drop_in(
+        WEB,
+        &format!("[Service]\nExecStartPre=/bin/sh -c '{check}; exit $$?'\n"),
+    )?;
+    site.systemctl(&["start", WEB])?;
+    site.wait_for_address(VIP, true)?;
+    site.wait_for_entry(WEB, "checks the VIP itself", 2)?;
+    let old = site.property(WEB, "MainPID")?;
+    site.write(
+        "/etc/renew",
+        include_str!("../../systemd/vip-elector-renew"),
+    )?;
+    site.run(&["sh", "/etc/renew", "--upgrade"])?;
+    site.wait_for(WEB, "MainPID", |pid| pid != old && pid != "0")?;
+    site.wait_for(WEB, "SubState", |state| state == "running")?;
+
+    // With a permanent copy of the VIP, the check reaches this host's own service.
+    failing(site, &format!("systemctl reload {WEB}"))?;
+    site.run(&["ip", "address", "add", VIP, "dev", "lo"])?;
+    site.run(&["sh", "-c", &check])?;
+    site.systemctl(&["reload", WEB])
 }
 
 fn on_etcd(site: &Site) -> Outcome {

@@ -104,11 +104,6 @@ pub enum WarningKind {
     PathIgnored,
     #[error("has no scheme, which vip-manager requires; add http:// or https://")]
     SchemeMissing,
-    #[error(
-        "checks the VIP itself, so no host can become healthy while no host has the VIP; check \
-         127.0.0.1 or the host's own address"
-    )]
-    ProbesVirtualIp,
     #[error("is skipped, because only *.yml and *.yaml are read; rename it if it defines a group")]
     SkippedFile,
     #[error("has no effect without {without}; add that, or remove this setting")]

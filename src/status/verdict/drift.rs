@@ -12,7 +12,7 @@ use super::kind::Kind;
 use super::value::Reason;
 use super::value::State::{AtRisk, Ready};
 use crate::config::duration::Go;
-use crate::config::{Config, DirectoryWarning, Group, Origin, Problems, WarningKind};
+use crate::config::{Config, DirectoryWarning, Group, Origin, Problems, VipDependency};
 
 const CHECK_ID: &str = "check-id";
 
@@ -103,26 +103,10 @@ fn lock_delays(hosts: &BTreeMap<&str, &Settings>) -> Option<Reason> {
     })
 }
 
-/// Returns a problem for each health check that connects to a VIP instead of this host's own
-/// address. For a URL, the message includes only the IP address and port.
-pub(crate) fn checks_of_address(config: &Config) -> Vec<Reason> {
-    // Skip hosts that run no health check, such as witnesses.
-    let warnings = config.warnings.iter().filter(|_| config.probe.is_some());
-    let warnings = warnings.filter(|warning| warning.kind == WarningKind::ProbesVirtualIp);
-    let reasons = warnings.filter_map(|warning| {
-        let (option, configured) = (&warning.setting, warning.value.as_ref()?);
-        Some(AtRisk.because(
-            Kind::ChecksAddress,
-            format!(
-                "{option} checks the VIP itself ({configured}), so once the VIP is down, no host \
-                can become healthy again"
-            ),
-            format!(
-                "point the check at 127.0.0.1 or the host's own IP address, and reload; {COPY_FILE_ADVICE}"
-            ),
-        ))
-    });
-    reasons.collect()
+/// Returns the problem to report for an active setting that depends on the VIP itself.
+pub(crate) fn depends_on_vip(setting: &VipDependency) -> Reason {
+    let remedy = format!("{}, and reload; {COPY_FILE_ADVICE}", setting.remedy());
+    AtRisk.because(Kind::ChecksAddress, setting.what(), remedy)
 }
 
 /// Returns the problem to report if this host's configuration files are invalid. The message

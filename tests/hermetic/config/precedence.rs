@@ -358,23 +358,6 @@ fn disabling_kernel_lease_causes_warning() {
 }
 
 #[test]
-fn health_url_pointing_at_vip_causes_warning() {
-    let asks = |url: &str, more: &str| {
-        let host = Host::minimal("ip: 192.168.0.9\ninterface: bond0\n");
-        let host = host.argument(format!("--health-url={url}"));
-        warnings(&host.argument(more).good())
-    };
-    let output = asks("http://192.168.0.9:8080/health", "--manage-vip");
-    assert!(output.contains("checks the VIP itself"), "{output}");
-    for (url, more) in [
-        ("http://127.0.0.1/health", "--manage-vip"),
-        ("http://192.168.0.9/health", "--manage-vip=false"),
-    ] {
-        assert_eq!(asks(url, more), "", "{url} {more}");
-    }
-}
-
-#[test]
 fn ttl_and_lock_delay_are_limited_to_consul_ranges() {
     for argument in [
         "--ttl=10s",

@@ -165,7 +165,7 @@ fn with_option(line: &str) -> Host {
 /// log.
 #[test]
 fn problems_and_warnings_quote_no_command_or_url() {
-    let urls = ["http://192.168.0.9/@", "http://h:99999/@", "ftp://h/@", "@"];
+    let urls = ["http://h:99999/@", "ftp://h/@", "@"];
     let mut lines = Vec::from_iter(urls.map(|url| format!("health-url: {url}")));
     for value in ["! check -p@", "!check -p@", "[ -f @ ]", "check -p@: x: y"] {
         lines.extend(COMMANDS.map(|option| format!("{option}: {value}")));
