@@ -25,7 +25,7 @@ use super::stray_vips::StrayVips;
 use crate::config::Group;
 use crate::follow::{Cluster, Source};
 use crate::health::GroupChecks;
-use crate::interfaces::lacks_address;
+use crate::interfaces::{lacks_address, only_dead_link};
 use crate::peers::own::has_address;
 use crate::private_etcd::{FREE_DISK_SPACE, is_disk_nearly_full};
 use crate::status::registry::StatusRegistry;
@@ -367,9 +367,11 @@ pub(super) async fn of_host(
             Some((group.name().to_owned(), what))
         };
         let warnings = configured.iter().filter_map(warning).collect();
+        let dead_link = only_dead_link();
         let strays = stray_vips.update(clock::now(), &registry, &configured);
         registry.update_checks(|checks| {
             checks.stray_vips = strays;
+            checks.dead_link = dead_link;
             (checks.of_groups, checks.warnings, checks.persistent_codes) =
                 (of_groups, warnings, lasting);
         });
@@ -466,8 +468,10 @@ fn of_vip_manager(group: &Group, is_stopped: bool, checks_vip: bool) -> Vec<Reas
 /// Returns the problem to report if the Consul agent does not show the health check `id` to the
 /// daemon.
 fn hidden_check(id: &str) -> Reason {
-    let what =
-        format!("Consul does not show check '{id}', so its warning state would go unnoticed");
+    let what = format!(
+        "the token lacks service:read for the service of check '{id}', or the check is not \
+         registered, so the daemon would not notice a warning of the check"
+    );
     let rule = Rule::read("service_prefix", "");
     let remedy =
         format!("add `{rule}` to the token's policy, or register the check if it is missing");

@@ -121,12 +121,15 @@ async fn change(
     store
         .write_or_delete(group, &tombstone_key, Some(&[]), REQUEST_TIMEOUT)
         .await?;
-    let mut message = format!("{group}: {address} is removed; no host will add it again");
-    if let hosts @ [_, ..] = &hosts_with(read, address)[..] {
-        let hosts = hosts.join(" and ");
-        message += &format!(
-            ". However, the current leader keeps the VIP while its config file lists it; remove it from the file on {hosts}"
-        );
-    }
-    Ok(format!("{message}\n"))
+    let state = match &hosts_with(read, address)[..] {
+        [] => "is removed".to_owned(),
+        hosts => format!(
+            "is still in the config file on {}, and the leader keeps the VIP until you delete it \
+             there and reload",
+            hosts.join(" and ")
+        ),
+    };
+    Ok(format!(
+        "{group}: {address} {state}; no host will add it again\n"
+    ))
 }

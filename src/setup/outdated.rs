@@ -21,6 +21,9 @@ use crate::status::mistakes::list;
 pub(super) enum Outdated {
     /// `join` neither starts the group nor installs its config file. Contains the reason.
     Skipped(String),
+    /// Like `Skipped`, because another installed config file uses the same trigger key, IP address or
+    /// UDP port. Contains the reason.
+    Conflicts(String),
     /// `join` installs the group's config file but does not start the group, so that the operator
     /// can first correct the VIPs in that file. Contains the reason.
     ///
@@ -48,7 +51,7 @@ pub(super) async fn find(
         for own in &missing {
             let why = |what| {
                 let file = files::configuration(name);
-                Outdated::Skipped(format!("{file} already uses the same {what}"))
+                Outdated::Conflicts(format!("{file} already uses the same {what}"))
             };
             found.extend(repeated(own, &config).map(|what| (own.name.clone(), why(what))));
         }

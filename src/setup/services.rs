@@ -65,11 +65,22 @@ impl Services {
             let unmask = is_masked.then(|| format!("sudo systemctl unmask {unit}"));
             let (was_started, has_file) = (started.contains(name), installed.contains_key(name));
             let file = files::configuration(name);
-            if let Some(Outdated::Skipped(why)) = outdated.get(name) {
+            let why_and_advice = match outdated.get(name) {
+                Some(Outdated::Skipped(why)) => Some(format!(
+                    "{why}. If the group is still in use, copy its current {name}.yml from another \
+                     host to {file}"
+                )),
+                Some(Outdated::Conflicts(why)) => Some(format!(
+                    "{why}. If that file is for the same group, nothing needs to be done. Otherwise, \
+                     change that setting in one of the two groups on all hosts, copy {name}.yml to \
+                     {file}"
+                )),
+                Some(Outdated::NeedsEdits(_)) | None => None,
+            };
+            if let Some(why_and_advice) = why_and_advice {
                 let sentence = format!(
-                    "join does not start the group {name} here, because {why}. If the group is \
-                     still in use and has no other config file here, copy your {name}.yml to \
-                     {file}, and run `sudo systemctl enable --now {unit}`"
+                    "join does not start the group {name} here, because {why_and_advice}, and run \
+                     `sudo systemctl enable --now {unit}`"
                 );
                 skipped.insert(name.clone(), sentence);
                 continue;

@@ -60,6 +60,8 @@ pub(crate) struct Checks {
     /// Maps a group's name to the message of its Consul health check, if that check is in the
     /// `warning` state. Warnings that cause a failover are left out.
     pub(crate) warnings: BTreeMap<String, String>,
+    /// One of this host's network interfaces, if none of them has a carrier.
+    pub(crate) dead_link: Option<String>,
     pub(crate) machine: Option<MachineId>,
     /// The active settings that hosts compare with each other, by group. `of_settings` lists
     /// problems with the active configuration.

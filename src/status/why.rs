@@ -223,7 +223,7 @@ impl fmt::Display for NotLeading<'_> {
             Self::Free(None) => f.write_str("no leader; trying to acquire the lock"),
             Self::Free(Some(step_down)) => write!(
                 f,
-                "no leader; trying to acquire the lock again (stepped down earlier: {})",
+                "stepped down because {}; no host has taken over yet",
                 wording::of_core(*step_down)
             ),
         }

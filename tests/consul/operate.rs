@@ -192,7 +192,9 @@ async fn a_group_is_operated_from_elsewhere() {
     assert_eq!(nobody.status.code(), Some(1), "{nobody:?}");
     let shown = text(&nobody.stdout);
     assert!(
-        shown.contains("no leader: the trigger key does not exist"),
+        shown.contains(
+            "no leader: no host is ready to take the VIP (the trigger key does not exist)"
+        ),
         "{shown}"
     );
     refused(

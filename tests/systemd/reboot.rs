@@ -45,7 +45,7 @@ fn reboots(hosts: &mut Hosts) -> Outcome {
     hosts.shows(
         "lb1",
         "vip-elector status || true",
-        "...this host keeps the VIP with the support of lb2...",
+        "...this host keeps the VIP as long as it can reach lb2...",
     )?;
 
     // Shut the standby down, so that the leader leads alone. The other two machines then boot, but

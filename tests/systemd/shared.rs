@@ -189,7 +189,7 @@ fn old_files(hosts: &mut Hosts) -> Outcome {
     change(hosts, "227.202", "227.203")?;
     until_has(hosts, "lb1", "3")?;
     let retire = "vip-elector retire --ip 192.168.227.201/24";
-    hosts.shows("lb1", retire, "...is removed; no host will add it again...")?;
+    hosts.shows("lb1", retire, "...; no host will add it again...")?;
     other_server(hosts, "add", 1)?;
     hosts.machines[1].power_on()?;
     hosts.shows(

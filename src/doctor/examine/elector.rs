@@ -46,7 +46,12 @@ pub(in crate::doctor) fn run(
     let mut findings = Findings::of(None);
     let (mistakes, rejected) = (examination.mistakes.as_ref(), examination.rejected.as_ref());
     configuration::evaluate(config, mistakes, rejected, daemon, &mut findings);
-    store::evaluate(config, &facts, daemon, &mut findings);
+    // A host whose own link is down cannot tell whether the store's servers are running. The verdict
+    // reports the link instead.
+    let is_unread = reads().any(|read| read.view.is_none());
+    if !(is_unread && daemon.is_some_and(|daemon| daemon.dead_link().is_some())) {
+        store::evaluate(config, &facts, daemon, &mut findings);
+    }
     // Check for expiring certificates here only if no daemon runs, since a daemon reports them
     // itself.
     if daemon.is_none() {
@@ -72,7 +77,6 @@ pub(in crate::doctor) fn run(
     // Our first read had a short timeout, so it may have failed only because the store was electing
     // a Raft leader. This second attempt waits longer. But if the store has not responded at all,
     // keep the short timeout.
-    let is_unread = reads().any(|read| read.view.is_none());
     let retried = (is_unread || may_be_manual).then(|| examination.verdicts(short_timeout));
 
     examination.evaluate_local(&common, &reports, &mut findings)?;

@@ -345,6 +345,9 @@ fn view(
 /// The start of the health text of a host that shows no sign of running.
 pub(in crate::operate) const DOWN: &str = "down or unreachable";
 
+/// The health of a running witness in JSON, where scripts may compare it.
+pub(in crate::operate) const WITNESS_HEALTH: &str = "vouches for the leader, and never leads";
+
 const HEALTH_UNKNOWN: &str = "unknown: its session is unreadable, or belongs to another program";
 
 /// Describes, for `status`, a leader that has lost its session but keeps the VIP because the peers
@@ -354,7 +357,7 @@ fn without_session(voters: &[String]) -> String {
         [] => "other hosts".to_owned(),
         voters => named(voters),
     };
-    format!("its session has ended; keeps the VIP with the support of {who}")
+    format!("its session has ended; keeps the VIP as long as it can reach {who}")
 }
 
 fn health(
@@ -422,7 +425,7 @@ fn health(
             plain(true, &sentence(HostReport::why_failing(report.as_ref())))
         }
         HostRole::Leader | HostRole::Candidate => plain(true, "healthy"),
-        HostRole::Witness => plain(true, "vouches for the leader, and never leads"),
+        HostRole::Witness => plain(true, WITNESS_HEALTH),
         HostRole::Standby | HostRole::Absent | HostRole::Missing => {
             (false, why_unfit(part, role, check_id, daemon))
         }
@@ -461,7 +464,7 @@ fn why_unfit(
             "no session, and has reported no reason; check that this group's daemon is running there"
         }
         (_, _, None) if check_id.is_some() => {
-            "no session: its health check fails, or its daemon has died"
+            "stopped, or failing its health check; run `vip-elector status` on that host to see which"
         }
         (_, _, _) => "its daemon is not running, or has no session",
     };

@@ -36,7 +36,7 @@ fn of_other_leader(view: &GroupView) -> Vec<String> {
     };
     let (store, voters) = (wording::store().title, named(&view.voters));
     let mut lines = vec![format!(
-        "if {store} becomes unreachable, {leader} keeps the VIP with the support of {voters}"
+        "if {store} becomes unreachable, {leader} keeps the VIP as long as it can reach {voters}"
     )];
     if let Some(delay) = view.lock_delay_ms.filter(|_| view.verdict.replaces_leader) {
         let when = match view.is_direct {
@@ -55,7 +55,7 @@ fn of_other_leader(view: &GroupView) -> Vec<String> {
 fn without_store(daemon: &GroupReport) -> Option<String> {
     let outcome = match daemon.voters.as_deref() {
         Some([]) => "keeps the VIP on its own; if this host fails, the others wait 10 minutes before taking over".to_owned(),
-        Some(voters) => format!("keeps the VIP with the support of {}", named(voters)),
+        Some(voters) => format!("keeps the VIP as long as it can reach {}", named(voters)),
         None => format!(
             "releases the VIP: {}",
             sentence(daemon.no_voters.as_ref()?)

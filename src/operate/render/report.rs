@@ -27,8 +27,7 @@ const fn ongoing_role(role: Role) -> &'static str {
         Role::Leader => "has been the leader",
         Role::Standby => "has been a standby",
         Role::Joining => "has been trying to join the election",
-        Role::Resigning => "has been stepping down",
-        Role::Stopped => "has been out of the election",
+        Role::Resigning | Role::Stopped => "has been out of the election",
     }
 }
 
@@ -86,9 +85,12 @@ impl Report {
             _ if has_store => (headline(view, layout), table::hosts(view, layout)),
             Some(daemon) => {
                 let is_witness = view.hosts.iter().any(|host| host.role == HostRole::Witness);
-                let role = match is_witness {
-                    true => "is a witness".to_owned(),
-                    false => {
+                let role = match daemon.dead_link() {
+                    Some(link) => {
+                        format!("has no carrier on {}{}", one_line(link), addresses(view))
+                    }
+                    None if is_witness => "is a witness".to_owned(),
+                    None => {
                         Since::State.time(ongoing_role(daemon.role), &one_line(&daemon.since))
                             + &addresses(view)
                     }

@@ -5,8 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::check_output::shorten_output;
 use super::layout::Layout;
 use crate::cli::style::Colour;
+use crate::operate::group::build_view::WITNESS_HEALTH;
 use crate::operate::group::view::{GroupView, HostRole, HostView};
 use crate::operate::text::{one_line, sentence};
+use crate::operate::{MAX_LISTED_GROUPS, listed};
 use crate::status::RefusedReload;
 use crate::status::since::Since;
 use crate::status::verdict::State;
@@ -47,14 +49,23 @@ pub(super) fn members(view: &GroupView, layout: Layout) -> String {
 
 /// Returns one line for each local daemon that refused its last reload, with the reason.
 pub(crate) fn refused_reloads(groups: &[GroupView], layout: Layout) -> String {
-    let daemons = groups.iter().filter_map(|group| group.daemon.as_ref());
-    let refused = daemons.filter_map(|daemon| daemon.refused_reload.as_ref());
-    let refused: BTreeMap<&str, &RefusedReload> =
-        refused.map(|one| (one.at.as_str(), one)).collect();
-    let line = |refused: &RefusedReload| {
+    // The groups of one daemon share the time of the refusal.
+    let mut refused = BTreeMap::<&str, (&RefusedReload, Vec<&str>)>::new();
+    for group in groups {
+        if let Some(one) = group
+            .daemon
+            .iter()
+            .find_map(|own| own.refused_reload.as_ref())
+        {
+            let (_, names) = refused.entry(&one.at).or_insert((one, Vec::new()));
+            names.push(&group.group);
+        }
+    }
+    let line = |(refused, names): (&RefusedReload, Vec<&str>)| {
         format!(
-            "\n  {} the daemon still uses its previous configuration{}{}: {}\n",
+            "\n  {} the daemon for {} still uses its previous configuration{}{}: {}\n",
             layout.style.paint(Colour::Red, "not reloaded:"),
+            one_line(&listed(&names, MAX_LISTED_GROUPS)),
             Since::Parenthetical.separator(),
             one_line(&refused.at),
             sentence(&refused.why)
@@ -137,6 +148,10 @@ fn row(host: &HostView, layout: Layout) -> [String; 5] {
             role.name()
         }
     };
+    let health = match host.health.as_str() {
+        WITNESS_HEALTH => "running; a witness never holds the VIP",
+        health => health,
+    };
     [
         host.label(),
         role.to_owned(),
@@ -145,7 +160,7 @@ fn row(host: &HostView, layout: Layout) -> [String; 5] {
             .map_or("-".to_owned(), |since| layout.age(since)),
         host.priority
             .map_or("-".to_owned(), |priority| priority.to_string()),
-        layout.with_ages(&shorten_output(&host.health, layout)),
+        layout.with_ages(&shorten_output(health, layout)),
     ]
 }
 

@@ -49,7 +49,8 @@ pub(super) async fn amend(view: &mut GroupView, config: &Config, problems: &[Etc
         amended = 1;
     }
     for reason in view.verdict.reasons.iter_mut().skip(amended) {
-        if is_store_unreachable && reason.is(Kind::CutOff) && reason.postponed.is_none() {
+        let may_be_alone = reason.is(Kind::CutOff) && !reason.is(Kind::DeadLink);
+        if is_store_unreachable && may_be_alone && reason.postponed.is_none() {
             reason.remedy = format!(
                 "unless all other machines on that network are powered off, {}",
                 reason.remedy
@@ -92,7 +93,7 @@ pub(super) async fn manual_vip_instructions(
     // the VIP manually have their own warning about a broken cable or switch port.
     view.verdict
         .reasons
-        .retain(|reason| !reason.is(Kind::CutOff));
+        .retain(|reason| !reason.is(Kind::CutOff) || reason.is(Kind::DeadLink));
     let mut commands = manual::commands(group, config.address_options.is_source)
         .await
         .ok()?;
@@ -121,6 +122,7 @@ pub(super) async fn manual_vip_instructions(
 fn may_be_last(view: &GroupView, config: &Config) -> bool {
     let is_idle_and_fit = view.daemon.as_ref().is_some_and(|daemon| {
         daemon.role != Role::Leader
+            && daemon.dead_link().is_none()
             && passes_checks(daemon)
             && !daemon
                 .host_report

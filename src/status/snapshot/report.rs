@@ -22,6 +22,12 @@ use crate::wording;
 const CONFLICT_MAX_AGE: Duration = Duration::from_secs(150);
 
 impl GroupReport {
+    /// Returns the interface of the daemon's host that is down or has no carrier, if that may have
+    /// cut the host off.
+    pub(crate) fn dead_link(&self) -> Option<&str> {
+        self.host_report.as_ref()?.dead_link.as_deref()
+    }
+
     /// Returns whether the store has refused to register the daemon's liveness check.
     pub(crate) fn lacks_liveness_check(&self) -> bool {
         self.lost.contains_key(feature_name(Feature::Liveness))

@@ -1,7 +1,7 @@
 //! Pure: collects the daemon's inputs for a group's verdict, and builds the report that this host
 //! shares through the store.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,6 +12,7 @@ use vip_core::election::candidate::{Candidate, GroupRead};
 use vip_core::election::health::Health;
 use vip_core::election::lock::LockState;
 use vip_core::election::status::{Feature, LockDelay, Status, StoreOperation, StoreProblem};
+use vip_core::election::target::Blocker;
 use vip_core::election::time::Timestamp;
 use vip_core::election::voters::UNLISTED_WAIT;
 use vip_core::follow::Seen;
@@ -238,6 +239,7 @@ impl Snapshot {
         (report.reasons, report.address_answers) = (reasons, false);
         report.at = Some(checks.at);
         report.removed.clear();
+        report.dead_link = None;
         loop {
             let content = serde_json::to_vec(&report).ok()?;
             if content.len() <= MAX_REPORT {
@@ -343,6 +345,7 @@ impl Snapshot {
                         network.answered_by == Answerer::Host
                     }),
             passes_checks: self.passes_checks && report.healthy != Some(true),
+            dead_link: self.dead_link().or_else(|| checks.dead_link.clone()),
             longest_pause_ms: u64::try_from(self.pauses.longest().as_millis())
                 .ok()
                 .filter(|ms| *ms > 0),
@@ -351,6 +354,16 @@ impl Snapshot {
             waits_for_new_addresses: self.waits_for_new_addresses,
         });
         report
+    }
+
+    /// Returns the VIPs' interface if it is down or has no carrier. If the VIPs are on several
+    /// interfaces, the election does not know which one that is, so all are named.
+    fn dead_link(&self) -> Option<String> {
+        let is_down =
+            self.status.blocker == Some(Blocker::InterfaceDown) && !self.status.was_blocked;
+        let vips = self.about.vips.iter().filter(|_| is_down);
+        let names = BTreeSet::from_iter(vips.map(|vip| vip.interface.as_str()));
+        (!names.is_empty()).then(|| Vec::from_iter(names).join(" or "))
     }
 
     /// Returns this host's problems with the store and with its VIPs.
@@ -488,8 +501,8 @@ impl Snapshot {
                  before then, the other hosts wait 10 minutes"
             )),
             Some(voters) => Some(format!(
-                "{} does not confirm the lock; keeping the VIP with the support of {} for up to \
-                 {minutes} min{}",
+                "{} does not confirm the lock; keeping the VIP for up to {minutes} min, as long as \
+                 the leader can reach {}{}",
                 store.title,
                 voters.join(", "),
                 silence

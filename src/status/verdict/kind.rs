@@ -93,6 +93,8 @@ kinds! {
     Unanswered => NoAddress.rules(),
     /// The VIP does not reply to probes, and the store is unreachable, so no host can take over.
     Stranded => NoAddress.rules().hides(&[ClosedPort, NoAddress, StoreSilent]),
+    /// This host's own link is down, so the silence of the other machines says nothing about them.
+    DeadLink => code("cut-off").hides(&[ClosedPort, CutOff, Firewall, NoAddress, StoreQuorum, StoreSilent]),
     /// vip-manager has left the VIP on a host that does not lead.
     StrayVip => TwoHolders.rules(),
     /// The leader was lost, and the other hosts must wait for up to 10 minutes before they may take

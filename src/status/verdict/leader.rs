@@ -155,9 +155,7 @@ fn of_lock(facts: &VerdictFacts<'_>, election: Election<'_>) -> Reason {
         LockState::Abandoned { list: None, .. } => {
             "the previous leader was lost, and a failover is in progress (waiting for the lock-delay)"
         }
-        LockState::Missing => {
-            "the trigger key does not exist (the group is new, or its leader was lost)"
-        }
+        LockState::Missing => "the trigger key does not exist",
         // The last read of the lock names this host, but the daemon says that it does not lead.
         // That is normal just after the process was paused: the daemon notices at once that its
         // lease has expired, but rereads the lock only later.
@@ -204,7 +202,7 @@ fn next_leader(facts: &VerdictFacts<'_>, election: Election<'_>, why: &str) -> R
             .map(|remedy| format!("{}; {remedy}", host.what));
         host
     });
-    let what = format!("no leader: {why}; there is no standby");
+    let what = format!("no leader: no host is ready to take the VIP ({why})");
     down(&what, "start vip-elector on the hosts").caused_by(cause.as_ref())
 }
 
@@ -218,8 +216,8 @@ fn guarded(state: &LockState) -> String {
             .to_owned();
     };
     format!(
-        "no host holds the lock because the session of {} has ended; with the support of its \
-         voters, that host may keep the VIP and retake the lock",
+        "no host holds the lock because the session of {} has ended; that host may still have \
+         the VIP, and may retake the lock",
         shorten(leader.as_bytes())
     )
 }

@@ -380,13 +380,17 @@ fn evaluate_vouching(
     if let [only] = Vec::from_iter(voters.filter(|host| *host != leader))[..]
         && facts.server_on(only, reports).is_some()
     {
-        let what = format!(
-            "{only} is the only voter; if it fails while it runs {store}'s raft leader, {leader} \
-             drops the VIP and its connections"
-        );
         let remedy = "run vip-elector on a third machine, as a standby or with `witness: true`";
         let cause = absent(facts, election, leader).last();
         let cause = cause.or_else(|| lacking(facts));
+        let situation = match &cause {
+            Some(cause) => cause.what.clone(),
+            None => format!("only {leader} and {only} run vip-elector for this VIP"),
+        };
+        let what = format!(
+            "{situation}; without a third host, {leader} may drop the VIP and its connections if \
+             {only} fails"
+        );
         let reason = AtRisk.because(Kind::NoWitness, what, remedy);
         verdict.push(reason.caused_by(cause.as_ref()).if_lost(only));
     }

@@ -9,7 +9,7 @@ use super::repair_delay::postpone;
 use super::servers::{Running, ServerFaults, power_on_advice};
 use super::value::State::{AtRisk, Down, Ready, Unknown};
 use super::value::{Reason, Verdict};
-use crate::status::Role;
+use crate::status::{GroupReport, Role};
 use crate::wording::Wording;
 
 /// Separates the description of a store outage from the error of the last failed request.
@@ -28,6 +28,18 @@ pub(crate) fn keep_running(store: &Wording) -> String {
 /// local daemon can then tell whether the VIP is served.
 pub(super) fn evaluate_unreachable(facts: &VerdictFacts<'_>, why: &str, verdict: &mut Verdict) {
     let store = facts.store.title;
+    if let Some((host, link)) = facts.own.zip(facts.daemon.and_then(GroupReport::dead_link)) {
+        let what = format!(
+            "{host} (this host) has no carrier on {link}; it cannot reach {store}, and cannot tell \
+             whether another host has the VIP"
+        );
+        let remedy = format!(
+            "check that {link} is up, and check its cable and switch port; for the state of the \
+             VIP, run `vip-elector status` on another host"
+        );
+        verdict.hide_symptoms(Kind::DeadLink);
+        return verdict.mark_unknown(Kind::DeadLink, &what, &remedy);
+    }
     let is_held = facts.leads_here() || facts.vip_responds();
     let is_starting = facts.daemon.is_some_and(|own| own.role == Role::Joining);
     let remedy = match facts.store.is_private {

@@ -289,7 +289,8 @@ fn monitoring_line_reports_worst_group() {
     );
     let (line, status) = check_line(&all);
     assert!(
-        status == 1 && line.starts_with("AT RISK: 1 of 2 groups: y/z: b is the only voter"),
+        status == 1
+            && line.starts_with("AT RISK: 1 of 2 groups: y/z: c is missing; without a third host"),
         "{line}"
     );
 }

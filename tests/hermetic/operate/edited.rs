@@ -434,5 +434,79 @@ fn status_prints_config_error_once_after_refused_reload() {
     // A valid file causes no warning, so the reason for the refusal must still be shown.
     configure(&consul, directory, "a", "vip-elector: {namespace: other}");
     assert_eq!(run(directory, &["reload"]).0, Some(1));
-    wait_for_output(directory, &["status"], "not reloaded:");
+    wait_for_output(
+        directory,
+        &["status"],
+        "not reloaded: the daemon for vip/a ",
+    );
+}
+
+/// The VIP is a loopback address that no interface lists, so the check stays on this machine.
+#[test]
+fn health_check_at_own_vip_is_refused_except_at_startup() {
+    let (consul, directory) = (Consul::with(led(&GROUPS)), config_dir([]));
+    let directory = directory.path();
+    let checking = |ip| format!("ip: 127.0.0.77\nvip-elector: {{health-port: '{ip}:1'}}");
+    let _daemon = start(&consul, directory, "a", &checking("127.0.0.77"));
+    wait_for_output(directory, &["status", "--json"], "checks-address");
+    let check = ["check-config", "--config=a.yml"];
+    for (words, expected) in [(&check[..], 64), (&["reload", "--force"], 1)] {
+        let (status, text) = run(directory, words);
+        assert_eq!(status, Some(expected), "{text}");
+        assert!(
+            text.contains("checks the VIP itself (127.0.0.77:1)"),
+            "{text}"
+        );
+    }
+    configure(&consul, directory, "a", &checking("127.0.0.78"));
+    assert_eq!(run(directory, &check).0, Some(0));
+    assert_eq!(run(directory, &["reload", "--force"]).0, Some(0));
+}
+
+#[test]
+fn doctor_accepts_status_port_on_network_but_check_config_warns() {
+    let (consul, directory) = (Consul::with(led(&GROUPS)), config_dir([]));
+    let directory = directory.path();
+    configure(
+        &consul,
+        directory,
+        "a",
+        "vip-elector: {listen: '0.0.0.0:8548'}",
+    );
+    for (command, warns) in [("doctor", false), ("check-config", true)] {
+        let (_, text) = run(directory, &[command, "--config=a.yml"]);
+        assert_eq!(text.contains("opens the status port"), warns, "{text}");
+    }
+}
+
+#[test]
+fn json_of_commands_and_log_escapes_bidirectional_override() {
+    let (consul, directory) = (Consul::with(led(&GROUPS)), config_dir([]));
+    let directory = directory.path();
+    let name = "a\u{202e}b";
+    configure(&consul, directory, name, "");
+    let file = format!("--config={name}.yml");
+    let assert_escaped = |text: &str| {
+        assert!(text.contains(r"a\u202eb") && !text.contains(name), "{text}");
+    };
+    for format in ["json", "go"] {
+        let log = directory.join(format);
+        let mut daemon = command(directory, &[&file, "--peer-watch=off", "--hostname=web2"]);
+        daemon.arg(format!("--log-format={format}"));
+        let _daemon = Daemon(
+            daemon
+                .stdout(fs::File::create(&log).unwrap())
+                .spawn()
+                .unwrap(),
+        );
+        let logged = || {
+            let text = fs::read_to_string(&log).unwrap();
+            text.contains("vip/a").then(|| text.clone()).ok_or(text)
+        };
+        assert_escaped(&until("the log", LIMIT, logged).unwrap());
+    }
+    for words in ["status", "history", "doctor"] {
+        let output = command(directory, &[words, "--json", &file]).output();
+        assert_escaped(&String::from_utf8(output.unwrap().stdout).unwrap());
+    }
 }

@@ -39,8 +39,8 @@ fn standby_reports_reason_for_not_leading() {
     assert_eq!(why(|_| ()), "no leader; trying to acquire the lock");
     assert_eq!(
         why(|status| status.step_down_reason = Some(StepDownReason::Unlocked)),
-        "no leader; trying to acquire the lock again (stepped down earlier: the trigger key was \
-         unlocked, either manually or when Consul ended the session)"
+        "stepped down because the trigger key was unlocked, either manually or when Consul ended \
+         the session; no host has taken over yet"
     );
     assert_eq!(
         why(|status| status.blocker = Some(Blocker::InterfaceDown)),

@@ -131,3 +131,22 @@ fn command_refused_by_store_gets_credentials_advice() {
     verdict.explain_refusal();
     assert!(verdict.reasons[0].remedy.contains("credentials"));
 }
+
+#[test]
+fn host_without_carrier_reports_its_link_instead_of_store_outage() {
+    let reasons = |report: Value| {
+        let daemon = daemon(&json!({"cut-off": true, "host-report": report}));
+        let facts = VerdictFacts {
+            store_error: Some("no response"),
+            ..VerdictFacts::of(Some(&daemon))
+        };
+        evaluate(&facts).reasons
+    };
+    let found = reasons(json!({"dead-link": "eth0"}));
+    let [only] = &found[..] else {
+        panic!("{found:?}")
+    };
+    assert_eq!((only.state, &*only.code), (Unknown, "cut-off"));
+    assert!(only.what.contains("no carrier on eth0"), "{only}");
+    assert_eq!(reasons(json!({}))[0].code, "store-silent");
+}
