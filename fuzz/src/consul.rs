@@ -55,7 +55,7 @@ fn elect(agent: &Agent, call: Call, responses: &[u8]) {
                 Call::RenewSession(_)
                     | Call::Change(Change::Acquire { .. })
                     | Call::Change(Change::Restore(_))
-                    | Call::Change(Change::RegisterCandidate(_) | Change::RegisterDemoted(_))
+                    | Call::Change(Change::RegisterCandidate(_) | Change::RegisterDemoted(..))
             );
             assert!(
                 !confirms || names_our_session,

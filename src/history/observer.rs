@@ -202,6 +202,7 @@ fn step_down_event(host: &str, step_down: &StepDownReason, request: Option<u64>)
         StepDownReason::Switchover(_) => return Some(Event::Switchover(request)),
         StepDownReason::Preempted(by) => format!("{by} has a higher priority"),
         StepDownReason::Unanswered(_) => format!("no standby could reach the VIP on {host}"),
+        StepDownReason::VipManagerStopped => format!("vip-manager was stopped on {host}"),
         StepDownReason::Stopping => {
             format!("vip-elector on {host} was stopped, or reloaded with new settings")
         }

@@ -62,7 +62,7 @@ impl Cause {
             StepDownReason::KeyDeleted => Self::KeyDeleted,
             StepDownReason::Unlocked => Self::Unlocked,
             StepDownReason::TakenBy(_) => Self::Taken,
-            StepDownReason::Blocked(_) => Self::Blocked,
+            StepDownReason::Blocked(_) | StepDownReason::VipManagerStopped => Self::Blocked,
             StepDownReason::Unhealthy(_) => Self::Unhealthy,
             StepDownReason::Drained => Self::Drained,
             StepDownReason::Switchover(_) => Self::Switchover,

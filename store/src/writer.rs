@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use std::time::{Duration, SystemTime};
 
 use vip_core::election::call::{Change, Failure};
-use vip_core::election::candidate::{AddressesId, Candidate, Contact, DEMOTION};
+use vip_core::election::candidate::{AddressesId, Candidate, Contact, Demotion};
 use vip_core::election::lock::LEAVING;
 use vip_core::election::session::SessionId;
 use vip_core::election::voters::MachineId;
@@ -69,16 +69,12 @@ impl<'a> Writer<'a> {
         }
     }
 
-    /// Returns this host's candidate entry. `is_demoted` lowers the priority, for a host whose
-    /// health check fails.
-    fn candidate(&self, session: &SessionId, is_demoted: bool) -> Candidate {
+    /// Returns this host's candidate entry, with its priority lowered by `demotion`.
+    fn candidate(&self, session: &SessionId, demotion: Demotion) -> Candidate {
         Candidate {
             value: self.value.to_owned(),
             session: session.clone(),
-            priority: match is_demoted {
-                true => self.priority.saturating_sub(DEMOTION),
-                false => self.priority,
-            },
+            priority: self.priority.saturating_sub(demotion.amount()),
             lock_delay: self.lock_delay,
             contact: self.contact,
             machine: self.machine,
@@ -158,10 +154,13 @@ impl Texts {
                     successor.value, successor.session
                 )
             }
-            Change::RegisterCandidate(session) | Change::RegisterDemoted(session) => {
-                let is_demoted = matches!(change, Change::RegisterDemoted(_));
-                content =
-                    entries::describe(&writer.candidate(session, is_demoted), writer.vips, now);
+            Change::RegisterCandidate(session) | Change::RegisterDemoted(session, _) => {
+                let demotion = if let Change::RegisterDemoted(_, demotion) = change {
+                    *demotion
+                } else {
+                    Demotion::default()
+                };
+                content = entries::describe(&writer.candidate(session, demotion), writer.vips, now);
                 format!("register as a standby with session {session}")
             }
             Change::UnregisterCandidate(session) => {

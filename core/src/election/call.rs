@@ -5,7 +5,7 @@ use alloc::vec::Vec;
 use core::fmt;
 use core::time::Duration;
 
-use crate::election::candidate::GroupRead;
+use crate::election::candidate::{Demotion, GroupRead};
 use crate::election::cause::Cause;
 use crate::election::lock::{LockRead, LockState};
 use crate::election::session::SessionId;
@@ -187,10 +187,9 @@ pub enum Change {
     /// Writes this host's candidate entry, the key that advertises it as fit to lead. The given
     /// session locks the key, so the entry ends with that session.
     RegisterCandidate(SessionId),
-    /// Advertises this host as a low-priority candidate for leadership, because its health check
-    /// fails. The candidate key is tied to the given session, and is deleted when that session
-    /// ends.
-    RegisterDemoted(SessionId),
+    /// Advertises this host as a low-priority candidate for leadership, for the given reasons. The
+    /// candidate key is tied to the given session, and is deleted when that session ends.
+    RegisterDemoted(SessionId, Demotion),
     /// Deletes this host's candidate entry, provided that the given session holds it.
     UnregisterCandidate(SessionId),
     /// Registers this host as running but unable to lead, so that the leader knows where to send
@@ -298,7 +297,7 @@ impl fmt::Display for Change {
             Self::Vacate(_) => "marking this host as leaving in the trigger key",
             Self::Release { .. } => "releasing the lock",
             Self::HandOver { .. } => "handing the lock over",
-            Self::RegisterCandidate(_) | Self::RegisterDemoted(_) => "registering as a standby",
+            Self::RegisterCandidate(_) | Self::RegisterDemoted(..) => "registering as a standby",
             Self::UnregisterCandidate(_) => "deregistering as a standby",
             Self::RegisterMember => "registering as a member",
             Self::UnregisterMember { .. } => "deleting a member's entry",

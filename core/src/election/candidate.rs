@@ -5,6 +5,7 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+use core::cmp::Reverse;
 use core::fmt;
 use core::net::{IpAddr, SocketAddr};
 use core::time::Duration;
@@ -43,6 +44,51 @@ pub const DEMOTION: i32 = 10_000;
 /// check fails.
 pub const fn is_demoted(priority: i32) -> bool {
     priority < -DEMOTION / 2
+}
+
+/// The amount by which a host lowers the priority in its candidate entry while its vip-manager is
+/// stopped. It is small enough that [`is_demoted`] does not mistake the result for a failing check.
+/// So a host that only compares the numbers, as version 0.9 does, prefers every healthy host, and
+/// reports no false cause.
+const VIP_MANAGER_DEMOTION: i32 = 3_000;
+
+/// The reasons for which a host has lowered the priority in its candidate entry. A greater value is
+/// worse, so a stopped vip-manager outweighs a failing check.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Demotion {
+    /// The host would not get the VIP, because its vip-manager is stopped.
+    pub lacks_vip_manager: bool,
+    /// The host's health check fails, with `health-mode: prefer`.
+    pub is_failing: bool,
+}
+
+impl Demotion {
+    /// Returns the reasons that the `priority` of a candidate entry encodes.
+    pub const fn of(priority: i32) -> Self {
+        let is_failing = is_demoted(priority);
+        let if_passing = priority + if is_failing { DEMOTION } else { 0 };
+        Self {
+            lacks_vip_manager: if_passing < -VIP_MANAGER_DEMOTION / 2,
+            is_failing,
+        }
+    }
+
+    /// Returns the amount by which the configured priority is lowered.
+    pub fn amount(self) -> i32 {
+        i32::from(self.lacks_vip_manager) * VIP_MANAGER_DEMOTION
+            + i32::from(self.is_failing) * DEMOTION
+    }
+
+    /// Returns whether the host publishes its configured priority.
+    pub const fn is_none(self) -> bool {
+        !self.lacks_vip_manager && !self.is_failing
+    }
+}
+
+/// Returns the rank of a candidate whose entry has this `priority`. A greater rank is better.
+/// Failovers, preemption and the operators' commands all order successors by it.
+pub const fn rank(priority: i32) -> (Reverse<Demotion>, i32) {
+    (Reverse(Demotion::of(priority)), priority)
 }
 
 /// The entry in the store of a host whose daemon runs but cannot lead, for example because the host

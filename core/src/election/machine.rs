@@ -47,6 +47,7 @@ use self::context::MachineContext;
 pub use self::exchange::{Action, DeadlineReason, Event, Observation};
 pub use self::heartbeats::monitor::doubted_at;
 pub use self::heartbeats::sender::LONGEST_SPARSE_BEAT;
+pub use self::host::vip_manager::VipManagerState;
 pub use self::params::{Options, Params};
 pub use self::probes::new_addresses;
 pub use self::probes::old_holder::HOLDER_ANSWER_TIME;
@@ -225,6 +226,7 @@ impl Machine {
                 }
             }
             Event::Health(health) => self.core.health.record_checks(now, health),
+            Event::VipManager(state) => self.core.vip_manager.record(now, state),
             Event::Withdraw => self.core.departure.withdraw(),
             Event::Stop => {
                 self.core.departure.stop();

@@ -241,4 +241,10 @@ pub enum Rule {
     /// after a restart, it removes the suffix. Without this rule, it would do so only right after
     /// refusing a move.
     VacatedKeyIsRestored,
+    /// A host that would not get the VIP, because its vip-manager is stopped, ranks below all other
+    /// candidates. Without this rule, it keeps its priority.
+    StoppedVipManagerRanksLast,
+    /// A leader whose vip-manager is stopped hands over once the VIP has been absent for a while.
+    /// Without this rule, it keeps the lock.
+    LeaderWithoutVipHandsOver,
 }

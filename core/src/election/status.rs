@@ -308,6 +308,9 @@ pub enum StepDownReason {
     /// No standby got an answer from the VIP on this host, so the lock goes to the host with this
     /// trigger value.
     Unanswered(String),
+    /// vip-manager is stopped and the VIP is not on this host, so the lock goes to a host that would
+    /// add the VIP.
+    VipManagerStopped,
     /// The daemon was asked to stop.
     Stopping,
 }
@@ -325,6 +328,7 @@ impl StepDownReason {
             | Self::TakenBy(_)
             | Self::Blocked(_)
             | Self::Unhealthy(_)
+            | Self::VipManagerStopped
             | Self::Unanswered(_) => false,
         }
     }
@@ -366,6 +370,9 @@ impl Sentence for StepDownReason {
                 f,
                 "no standby could reach the VIP on this host, so {to} takes over"
             ),
+            Self::VipManagerStopped => {
+                f.write_str("vip-manager is stopped, and this host does not have the VIP")
+            }
             Self::Stopping => f.write_str("stopping"),
         }
     }

@@ -195,7 +195,7 @@ impl Sharing {
 /// Returns the maximum number of transaction operations that a change needs.
 pub(super) fn max_operations(change: &Change) -> usize {
     match change {
-        Change::RegisterCandidate(_) | Change::RegisterDemoted(_) | Change::RegisterMember => 1,
+        Change::RegisterCandidate(_) | Change::RegisterDemoted(..) | Change::RegisterMember => 1,
         Change::MarkAbandoned { voters, .. } | Change::Acquire { voters, .. } => {
             2 + usize::from(*voters != VotersChange::Ignored)
         }

@@ -52,7 +52,7 @@ impl Sharing {
                 }
             }
             (
-                Call::Change(Change::RegisterCandidate(_) | Change::RegisterDemoted(_)),
+                Call::Change(Change::RegisterCandidate(_) | Change::RegisterDemoted(..)),
                 Err(failure),
             ) if failure.kind == FailureKind::Held => {
                 self.sessions.all_may_live();

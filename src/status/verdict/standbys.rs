@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use vip_core::election::candidate::{Candidate, GroupRead, differ, is_demoted};
+use vip_core::election::candidate::{Candidate, Demotion, GroupRead, differ, is_demoted};
 use vip_core::vip::leader_watch::Answerer;
 use vip_store::text::shell_word;
 
@@ -74,7 +74,7 @@ pub(super) fn evaluate(
         }
     }
     downgrade_local_probe_failure(facts, leader, reports, verdict);
-    let standby = standbys.min_by_key(|standby| is_demoted(standby.priority));
+    let standby = standbys.min_by_key(|standby| Demotion::of(standby.priority));
     add_failing(entries, leader, standby, reports, verdict);
     verdict.notes.extend(warnings(reports));
     let absent = Vec::from_iter(absent(facts, election, leader));

@@ -56,7 +56,7 @@ impl<'a> Transaction<'a> {
             (Change::Acquire { index, .. }, false) if is_held_at(*index) => {
                 (FailureKind::Held, "another session holds the lock")
             }
-            (Change::RegisterCandidate(_) | Change::RegisterDemoted(_), false) => {
+            (Change::RegisterCandidate(_) | Change::RegisterDemoted(..), false) => {
                 (FailureKind::Held, "another session holds the entry")
             }
             (_, false) => (FailureKind::Changed, "a key changed after it was read"),
@@ -194,7 +194,7 @@ fn txn(writer: &Writer<'_>, texts: &Texts, change: &Change) -> Option<Txn> {
             operations.extend(delete(list, vouches));
             operations.extend(delete(&texts.request_key, *requested));
         }
-        Change::RegisterCandidate(session) | Change::RegisterDemoted(session) => {
+        Change::RegisterCandidate(session) | Change::RegisterDemoted(session, _) => {
             compares.push(holds(entry, NO_LEASE));
             or.push(holds(entry, lease_of(session)?));
             operations.push(Op::put(entry, content(), lease_of(session)?));

@@ -264,7 +264,7 @@ const fn only_undoes(change: &Change) -> bool {
         | Change::Restore(_)
         | Change::HandOver { .. }
         | Change::RegisterCandidate(_)
-        | Change::RegisterDemoted(_)
+        | Change::RegisterDemoted(..)
         | Change::RegisterMember
         | Change::DropSwitchover { .. } => false,
     }

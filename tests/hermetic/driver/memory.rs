@@ -284,7 +284,7 @@ impl State {
             | Call::PassLivenessCheck
             | Call::DeregisterLivenessCheck
             | Call::WatchGroup { .. }
-            | Call::Change(Change::RegisterCandidate(_) | Change::RegisterDemoted(_))
+            | Call::Change(Change::RegisterCandidate(_) | Change::RegisterDemoted(..))
             | Call::Change(Change::UnregisterCandidate(_))
             | Call::Change(Change::RegisterMember | Change::UnregisterMember { .. })
             | Call::Change(Change::DropSwitchover { .. })

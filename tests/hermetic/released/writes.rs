@@ -7,6 +7,7 @@ use std::time::{Duration, SystemTime};
 
 use vip_base::calendar;
 use vip_core::election::call::{Call, Change};
+use vip_core::election::candidate::{DEMOTION, Demotion};
 use vip_core::election::lock::LockState;
 use vip_store::admin::{Admin, Attribution};
 use vip_store::etcd::changes::Writer;
@@ -76,7 +77,10 @@ async fn candidate_and_witness_entries_are_unchanged() {
         for host in group.candidates.iter().chain(&group.witnesses) {
             let witness = group.witnesses.contains(host);
             let (priority, change) = match &*host.value {
-                "web7" => (7, Change::RegisterDemoted(host.session.clone())),
+                "web7" => (
+                    7,
+                    Change::RegisterDemoted(host.session.clone(), Demotion::of(-DEMOTION)),
+                ),
                 _ => (
                     host.priority,
                     Change::RegisterCandidate(host.session.clone()),

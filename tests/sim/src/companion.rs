@@ -34,6 +34,12 @@ pub enum Violation {
     MovedWithVip(usize),
     /// A leader kept the lock although it was stopping or failing its check.
     RefusedForcedMove(usize),
+    /// A host without the VIP and with a stopped vip-manager got the lock, although a standby with a
+    /// running vip-manager was ready.
+    LeadsWithoutManager(usize),
+    /// A leader without the VIP and with a stopped vip-manager kept the lock for too long, although
+    /// a standby with a running vip-manager was ready.
+    StaysWithoutVip(usize),
     /// After all faults had ended, the VIP did not settle on the leader alone.
     Unsettled,
     /// A state machine is in a busy loop: it keeps asking to be called without time passing.
@@ -44,7 +50,11 @@ impl fmt::Display for Violation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let kind = RunOptions::kind(self);
         match self {
-            Self::MovedWithVip(host) | Self::RefusedForcedMove(host) | Self::Spins(host) => {
+            Self::MovedWithVip(host)
+            | Self::RefusedForcedMove(host)
+            | Self::LeadsWithoutManager(host)
+            | Self::StaysWithoutVip(host)
+            | Self::Spins(host) => {
                 write!(f, "host{host}: {kind}")
             }
             Self::Unsettled => f.write_str(kind),
@@ -68,6 +78,8 @@ impl Simulation for RunOptions {
         match violation {
             Violation::MovedWithVip(_) => "planned move left the VIP behind",
             Violation::RefusedForcedMove(_) => "forced move was refused",
+            Violation::LeadsWithoutManager(_) => "host with stopped vip-manager was preferred",
+            Violation::StaysWithoutVip(_) => "leader without VIP did not hand over",
             Violation::Unsettled => "VIP did not settle on the leader",
             Violation::Spins(_) => "machine spins",
         }

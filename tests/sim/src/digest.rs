@@ -196,7 +196,9 @@ impl Digest {
                 self.put((&successor.session, &successor.value));
             }
             Change::RegisterCandidate(session) => self.put((10, session)),
-            Change::RegisterDemoted(session) => self.put((11, session)),
+            Change::RegisterDemoted(session, demotion) => {
+                self.put((11, session, demotion.amount()))
+            }
             Change::UnregisterCandidate(session) => self.put((12, session)),
             Change::RegisterMember => self.put(13),
             Change::UnregisterMember { value, index } => self.put((14, value, index)),

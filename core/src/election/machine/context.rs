@@ -28,6 +28,7 @@ use super::host::flap_damping::FlapDamping;
 use super::host::health::HostHealth;
 use super::host::identity::Identity;
 use super::host::vip::Vip;
+use super::host::vip_manager::VipManager;
 use super::outbox::Outbox;
 use super::probes::first_leader::FirstLeader;
 use super::probes::new_addresses::NewAddressWait;
@@ -62,6 +63,7 @@ pub(crate) struct MachineContext {
     pub(super) departure: Departure,
     pub(super) flaps: FlapDamping,
     pub(super) vip: Vip,
+    pub(super) vip_manager: VipManager,
 
     // The store
     pub(super) group: Group,
@@ -108,6 +110,7 @@ impl MachineContext {
                     .is_managed()
                     .then(|| params.first_desired_state()),
             ),
+            vip_manager: VipManager::default(),
             group: Group::default(),
             history: History::default(),
             lock_delays: LockDelays::default(),

@@ -4,6 +4,7 @@ use alloc::vec::Vec;
 use core::net::{IpAddr, SocketAddr};
 use core::time::Duration;
 
+use super::host::vip_manager::VipManagerState;
 use super::probes::new_addresses::ProbeReply;
 use crate::election::call::{Answer, Call, Failure, OpId};
 use crate::election::candidate::Contact;
@@ -77,7 +78,8 @@ pub enum Event {
         stays_for: Option<Duration>,
         /// Whether the VIP was actually seen on this host, where it would conflict with the next
         /// leader's copy. A copy on `lo` or on a dummy interface does not count. Always `false` if
-        /// the config file names no VIP, or if vip-manager moves the VIP through Hetzner's API.
+        /// the config file names no VIP, if vip-manager moves the VIP through Hetzner's API, or if
+        /// the group evidently does not use vip-manager.
         is_seen: bool,
     },
     /// The result of this standby's probes of the leader's VIP.
@@ -101,6 +103,8 @@ pub enum Event {
     Moved(Option<Contact>),
     /// This host's health has changed.
     Health(Health),
+    /// The state of this host's vip-manager has changed.
+    VipManager(VipManagerState),
     /// The process is about to shut down, and [`Event::Stop`] will follow. The host stops being a
     /// candidate now, but keeps answering heartbeats, because the leader's lease may depend on its
     /// replies.

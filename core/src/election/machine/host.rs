@@ -5,3 +5,4 @@ pub(crate) mod flap_damping;
 pub(crate) mod health;
 pub(crate) mod identity;
 pub(crate) mod vip;
+pub(crate) mod vip_manager;

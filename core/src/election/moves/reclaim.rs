@@ -7,7 +7,7 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 use super::{MOVE_INTERVAL, Standing};
-use crate::election::candidate::{DEMOTION, is_demoted};
+use crate::election::candidate::{Demotion, rank};
 use crate::election::machine::host::flap_damping::{FIRST_HOLD_DOWN, MAX_HOLD_DOWN};
 use crate::election::time::Timestamp;
 
@@ -111,11 +111,11 @@ fn outranks_leader(group: &Standing) -> bool {
     let Some((own, leader)) = group.priority_of(&group.own).zip(leader) else {
         return false;
     };
-    // A leader whose health check fails advertises a priority that is lowered by `DEMOTION`. That
+    // A leader whose health check fails, or whose vip-manager is stopped, lowers its priority. That
     // alone is no reason to ask it to hand over, because it decides by itself when to do so. So
     // this host must also outrank the leader's configured priority.
-    let configured = leader + if is_demoted(leader) { DEMOTION } else { 0 };
-    own > leader
+    let configured = leader + Demotion::of(leader).amount();
+    rank(own) > rank(leader)
         && group.priority > configured
         && !group.is_in_doubt
         && group.address_answers != Some(false)

@@ -12,7 +12,7 @@ use core::time::Duration;
 
 use super::{MOVE_INTERVAL, Standing};
 use crate::election::balance::{self, Move, Placement};
-use crate::election::candidate::is_demoted;
+use crate::election::candidate::Demotion;
 use crate::election::time::Timestamp;
 
 /// How long a host must have been a ready candidate before it is given a group. This keeps a
@@ -42,7 +42,7 @@ impl Balancer {
         let ready: BTreeSet<&String> = groups
             .iter()
             .flat_map(|group| group.ready.iter())
-            .filter(|(_, priority)| !is_demoted(*priority))
+            .filter(|(_, priority)| Demotion::of(*priority).is_none())
             .map(|(host, _)| host)
             .collect();
         self.ready_since.retain(|host, _| ready.contains(host));

@@ -56,7 +56,7 @@ impl<'a> Transaction<'a> {
             | Change::Free { .. }
             | Change::HandOver { .. }
             | Change::RegisterCandidate(_)
-            | Change::RegisterDemoted(_)
+            | Change::RegisterDemoted(..)
             | Change::UnregisterCandidate(_)
             | Change::RegisterMember
             | Change::UnregisterMember { .. }
@@ -204,7 +204,7 @@ impl<'a> Transaction<'a> {
                 operations.extend(requested.then_some(Op::Delete(request)));
                 operations
             }
-            Change::RegisterCandidate(session) | Change::RegisterDemoted(session) => {
+            Change::RegisterCandidate(session) | Change::RegisterDemoted(session, _) => {
                 let write = Write {
                     key: entry,
                     value: &self.texts.content,
@@ -302,7 +302,10 @@ impl<'a> Transaction<'a> {
             ) => {
                 shows(&keys, self.writer.key, session)?;
             }
-            (Change::RegisterCandidate(session) | Change::RegisterDemoted(session), Ok(keys)) => {
+            (
+                Change::RegisterCandidate(session) | Change::RegisterDemoted(session, _),
+                Ok(keys),
+            ) => {
                 shows(&keys, &self.texts.entry_key, session)?;
             }
             (_, Ok(_)) => {}

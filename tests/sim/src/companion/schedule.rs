@@ -21,11 +21,19 @@ pub struct Schedule {
     pub(super) healed: Duration,
 }
 
-/// A fault or command. Each hits the host that has most recently held the lock.
+/// A fault or command. Each hits the host that has most recently held the lock, unless it names
+/// another.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Fault {
-    /// vip-manager does nothing for this long, and leaves the VIP as it is.
+    /// vip-manager does nothing for this long, and leaves the VIP as it is. The daemon cannot see
+    /// that.
     ManagerStalls(Duration),
+    /// vip-manager is stopped on `host`, and the daemon sees that.
+    ManagerStops {
+        host: usize,
+        length: Duration,
+        removes_vip: bool,
+    },
     Switchover,
     /// The host is drained for this long.
     Drain(Duration),
@@ -46,16 +54,25 @@ impl Schedule {
         for number in 0..rng.usize(2..=10) {
             at += Duration::from_millis(rng.u64(50..4_000));
             let length = Duration::from_millis(rng.u64(500..20_000));
-            let fault = match rng.u8(..12) {
+            let fault = match rng.u8(..15) {
                 0..3 => Fault::ManagerStalls(length),
                 3..6 => Fault::Switchover,
                 6..8 => Fault::Drain(length),
                 8 => Fault::CheckFails,
                 9 => Fault::Restart,
-                _ => Fault::Kill,
+                10..12 => Fault::Kill,
+                _ => Fault::ManagerStops {
+                    host: rng.usize(..hosts),
+                    length: length * 2,
+                    removes_vip: rng.bool(),
+                },
             };
             if !without.contains(&number) {
                 faults.push((at, fault));
+            }
+            // Let the next fault hit after every host knows that vip-manager is stopped.
+            if matches!(fault, Fault::ManagerStops { .. }) && rng.bool() {
+                at += Duration::from_secs(8);
             }
         }
         Self {
@@ -63,7 +80,7 @@ impl Schedule {
             hosts,
             preempts,
             faults,
-            healed: at + Duration::from_secs(20),
+            healed: at + Duration::from_secs(40),
         }
     }
 }

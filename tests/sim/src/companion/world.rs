@@ -7,11 +7,13 @@ use vip_core::election::call::{Answer, Call, Change, FailureKind, OpId};
 use vip_core::election::health::Health;
 use vip_core::election::lease::LeaseParams;
 use vip_core::election::lock::LockState;
-use vip_core::election::machine::{Action, Event as Input, Machine, Options, Params};
+use vip_core::election::machine::{
+    Action, Event as Input, Machine, Options, Params, VipManagerState,
+};
 use vip_core::election::pacing::Pacing;
 use vip_core::election::peer::GroupId;
 use vip_core::election::session_record::{PreviousSession, SessionRecord};
-use vip_core::election::status::Phase;
+use vip_core::election::status::{Phase, StepDownReason};
 use vip_core::election::store_nouns::StoreNouns;
 use vip_core::election::time::Timestamp;
 use vip_store::access::StoreKind;
@@ -43,6 +45,12 @@ const FORCED_MOVE_LIMIT: Duration = Duration::from_secs(5);
 /// move it then, so the run continues for the same time again, and passes if only the leader has
 /// the VIP at any instant in that time.
 const SETTLING: Duration = Duration::from_secs(10);
+
+/// How long a host must have been unchanged before all daemons are expected to know its state.
+const NOTICE_TIME: Duration = Duration::from_secs(3);
+
+/// How long a leader may lack both the VIP and vip-manager while a working standby is ready.
+const OUTAGE_LIMIT: Duration = Duration::from_secs(14);
 
 /// How many deadlines of one machine may be due at the same instant.
 const DEADLINES_AT_ONCE: u32 = 100;
@@ -100,13 +108,40 @@ struct Host {
     /// Since when the host has had the VIP, if it has it.
     vip_since: Option<Duration>,
     manager_stalls_until: Duration,
+    manager_stopped_until: Duration,
     ill_until: Duration,
+    drained_until: Duration,
+    /// When the host last started its daemon, lost the lock, or lost its vip-manager or the VIP.
+    changed_at: Duration,
     /// Until when the host may give up the lock while it still has the VIP, because it is stopping
     /// or its check failed.
     excused_until: Duration,
     /// When a stop or a failed check obliged the process to give up the lock. Cleared once it has
     /// done so.
     forced_at: Option<Duration>,
+}
+
+impl Host {
+    fn manager_state(&self, now: Duration) -> VipManagerState {
+        match (now < self.manager_stopped_until, self.vip_since) {
+            (false, _) => VipManagerState::NotStopped,
+            (true, Some(_)) => VipManagerState::StoppedWithVip,
+            (true, None) => VipManagerState::StoppedWithoutVip,
+        }
+    }
+
+    /// Returns whether the host has lacked both vip-manager and the VIP for at least `time`.
+    fn has_lacked_manager(&self, now: Duration, time: Duration) -> bool {
+        self.manager_state(now) == VipManagerState::StoppedWithoutVip
+            && now >= self.changed_at + time
+    }
+
+    /// Returns whether the host has been able to lead and to add the VIP for at least `time`.
+    fn has_been_ready(&self, now: Duration, time: Duration) -> bool {
+        let unready_until = self.changed_at.max(self.manager_stopped_until);
+        let unfit_until = self.excused_until.max(self.drained_until);
+        self.machine.is_some() && now >= unready_until.max(unfit_until) + time
+    }
 }
 
 #[derive(Clone)]
@@ -189,10 +224,21 @@ impl World<'_> {
         }
         match fault {
             Fault::ManagerStalls(length) => host.manager_stalls_until = now + length,
+            Fault::ManagerStops {
+                host,
+                length,
+                removes_vip,
+            } => {
+                let host = &mut self.hosts[host];
+                host.manager_stopped_until = host.manager_stopped_until.max(now + length);
+                host.vip_since.take_if(|_| removes_vip);
+                host.changed_at = now;
+            }
             Fault::Switchover => {
                 let _ = self.commit(&Command::Put(entries::request_key(KEY), String::new()));
             }
             Fault::Drain(length) => {
+                host.drained_until = host.drained_until.max(now + length);
                 let key = entries::drain_key(KEY, &value(number));
                 let _ = self.commit(&Command::Put(key, String::new()));
                 self.agenda.push(now + length, Event::Resume(number));
@@ -214,6 +260,7 @@ impl World<'_> {
 
     fn start(&mut self, host: usize) {
         self.ids += 1;
+        self.hosts[host].changed_at = self.now;
         let terms = LeaseParams::companion(REMOVAL_TIME, TTL);
         let record = self.hosts[host].record.clone();
         let params = Params {
@@ -274,6 +321,11 @@ impl World<'_> {
         }
         if status.handed_to.is_some() {
             self.tally.saw("handovers");
+        }
+        if status.handed_to.is_some()
+            && status.step_down_reason == Some(StepDownReason::VipManagerStopped)
+        {
+            self.tally.saw("handovers for a stopped vip-manager");
         }
         if status.is_address_left {
             self.tally.saw("forced moves that left the VIP");
@@ -435,14 +487,16 @@ impl World<'_> {
     }
 
     /// Runs one poll of vip-manager, which adds the VIP if the trigger key contains exactly its
-    /// host's name, and otherwise removes it.
+    /// host's name, and otherwise removes it. Then the daemon checks whether vip-manager runs.
     fn poll_manager(&mut self, number: usize) {
         let lock = self.store.lock(KEY).state;
         let is_named = self.holder == Some(number) && !lock.is_leaving();
         let host = &mut self.hosts[number];
-        if self.now >= host.manager_stalls_until {
+        if self.now >= host.manager_stalls_until.max(host.manager_stopped_until) {
             host.vip_since = is_named.then(|| host.vip_since.unwrap_or(self.now));
         }
+        let state = host.manager_state(self.now);
+        self.step(number, Input::VipManager(state));
         self.agenda
             .push(self.now + INTERVAL, Event::ManagerPolls(number));
     }
@@ -463,7 +517,7 @@ impl World<'_> {
         self.last_holder = holder.unwrap_or(self.last_holder);
         if let Some(number) = previous.filter(|_| previous != holder) {
             let host = &mut self.hosts[number];
-            host.forced_at = None;
+            (host.forced_at, host.changed_at) = (None, self.now);
             // A VIP that vip-manager adds during the handover is a documented gap.
             let is_old = |since| self.now >= since + INTERVAL;
             if host.vip_since.is_some_and(is_old) && self.now > host.excused_until {
@@ -471,6 +525,21 @@ impl World<'_> {
             }
         }
         let Some(leader) = holder else { return Ok(()) };
+        let has_better_standby = |time| {
+            self.hosts[leader].has_lacked_manager(self.now, time)
+                && self
+                    .hosts
+                    .iter()
+                    .any(|host| host.has_been_ready(self.now, time))
+        };
+        if previous != holder {
+            // A planned move chooses its successor before it waits for vip-manager.
+            if has_better_standby(NOTICE_TIME + FORCED_MOVE_LIMIT) {
+                return Err(Violation::LeadsWithoutManager(leader));
+            }
+        } else if has_better_standby(OUTAGE_LIMIT) {
+            return Err(Violation::StaysWithoutVip(leader));
+        }
         let forced_at = self.hosts[leader].forced_at;
         if forced_at.is_some_and(|at| self.now > at + FORCED_MOVE_LIMIT) {
             return Err(Violation::RefusedForcedMove(leader));

@@ -3,7 +3,12 @@
 use vip_core::election::rules::Rule;
 
 /// The rules that apply only alongside vip-manager.
-pub const COMPANION: [Rule; 2] = [Rule::RemainingVipRefusesMove, Rule::VacatedKeyIsRestored];
+pub const COMPANION: [Rule; 4] = [
+    Rule::RemainingVipRefusesMove,
+    Rule::VacatedKeyIsRestored,
+    Rule::StoppedVipManagerRanksLast,
+    Rule::LeaderWithoutVipHandsOver,
+];
 
 /// The rules about sessions and requests that several groups of one process share.
 pub const SHARED: [Rule; 4] = [
@@ -140,5 +145,7 @@ pub const fn text(rule: Rule) -> &'static str {
         Rule::DetachIsConfirmed => "a shared session is left when its key is proven free",
         Rule::RemainingVipRefusesMove => "a planned move is refused while the VIP stays",
         Rule::VacatedKeyIsRestored => "a leader that stays writes its name back",
+        Rule::StoppedVipManagerRanksLast => "a host whose vip-manager is stopped leads last",
+        Rule::LeaderWithoutVipHandsOver => "a leader that cannot get the VIP hands over",
     }
 }

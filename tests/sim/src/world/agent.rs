@@ -42,7 +42,7 @@ impl World<'_> {
             Feature::Candidates => matches!(
                 request.call(),
                 Call::WatchGroup { .. }
-                    | Call::Change(Change::RegisterCandidate(_) | Change::RegisterDemoted(_))
+                    | Call::Change(Change::RegisterCandidate(_) | Change::RegisterDemoted(..))
                     | Call::Change(Change::UnregisterCandidate(_))
                     | Call::Change(Change::RegisterMember | Change::UnregisterMember { .. })
                     | Call::Change(Change::HandOver { .. })

@@ -23,9 +23,14 @@ fn random_simulations_cover_all_state_machine_inputs_that_lack_a_dedicated_test(
         .iter()
         .copied()
         .filter(|input| !tally.has_given(*input));
-    // Other tests cover these inputs: the module `companion` the first,
+    // Other tests cover these inputs: the module `companion` the first and the last,
     // `standby_withdraws_from_extending_the_leader_lease_before_it_shuts_down` the second, and the next test the third.
-    let expected = [Given::Looked, Given::Withdraw, Given::AddressLost];
+    let expected = [
+        Given::Looked,
+        Given::Withdraw,
+        Given::AddressLost,
+        Given::VipManager,
+    ];
     assert_eq!(Vec::from_iter(missing), expected);
 }
 

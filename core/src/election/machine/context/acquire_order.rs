@@ -4,7 +4,7 @@
 use core::time::Duration;
 
 use super::MachineContext;
-use crate::election::candidate::is_demoted;
+use crate::election::candidate::Demotion;
 use crate::election::machine::Params;
 use crate::election::machine::times::{DELAY_AFTER_FLAP, MISMATCH_DELAY};
 use crate::election::session::SessionId;
@@ -62,7 +62,8 @@ impl MachineContext {
             .group
             .fit()
             .filter(|entry| !self.vouching.is_in_tenure(&entry.session));
-        let back = again.find(|entry| entry.value == left_by && !is_demoted(entry.priority));
+        let back =
+            again.find(|entry| entry.value == left_by && Demotion::of(entry.priority).is_none());
         let Some(back) = back.filter(|_| left_by != self.params.value) else {
             return free_at;
         };
@@ -88,7 +89,10 @@ impl MachineContext {
             return free_at;
         }
         let rank = self.group.better(own, self.priority());
-        let last = match self.flaps.hold_down().is_some() || self.connectivity.is_cut_off() {
+        let goes_last = self.flaps.hold_down().is_some()
+            || self.connectivity.is_cut_off()
+            || self.demotion().lacks_vip_manager && rank > 0;
+        let last = match goes_last {
             _ if self.is_outvoted() => MISMATCH_DELAY,
             true => DELAY_AFTER_FLAP,
             false => Duration::ZERO,

@@ -5,7 +5,7 @@ use core::cmp::Reverse;
 
 use super::MachineContext;
 use crate::election::call::Successor;
-use crate::election::candidate::Candidate;
+use crate::election::candidate::{Candidate, rank};
 use crate::election::machine::GiveUp;
 use crate::election::session::SessionId;
 use crate::election::time::Timestamp;
@@ -41,7 +41,7 @@ impl MachineContext {
     /// Returns the best successor among `candidates`, ignoring those that have stopped replying to
     /// heartbeats. The criteria are, in this order:
     ///
-    /// 1. The highest priority.
+    /// 1. The highest [`rank`].
     /// 2. A host that is not flapping.
     /// 3. A host that does not run the store's raft leader. If both leaders were lost together, no
     ///    host could take the lock until the store had elected a new raft leader.
@@ -54,7 +54,7 @@ impl MachineContext {
         let responsive = candidates.filter(|candidate| !self.has_stopped_replying(candidate));
         responsive.min_by_key(|candidate| {
             (
-                Reverse(candidate.priority),
+                Reverse(rank(candidate.priority)),
                 self.group.is_restless(&candidate.value),
                 self.voter_support.runs_store_leader(&candidate.value),
                 Reverse(self.group.since_of(&candidate.session)),

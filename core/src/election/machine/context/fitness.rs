@@ -95,14 +95,17 @@ impl MachineContext {
 
     /// Returns whether a step-down for `reason` is cancelled if the separate vip-manager daemon
     /// fails to remove the VIP from this host. Only a planned move is cancelled: a drain, a
-    /// switchover or a preemption.
+    /// switchover, a preemption, or a handover because the VIP seemed to be absent.
     ///
     /// A leader whose health check fails always steps down, even if it is also drained or asked to
     /// switch over.
     pub(crate) fn may_refuse(&self, reason: &StepDownReason) -> bool {
         let is_planned = matches!(
             reason,
-            StepDownReason::Drained | StepDownReason::Switchover(_) | StepDownReason::Preempted(_)
+            StepDownReason::Drained
+                | StepDownReason::Switchover(_)
+                | StepDownReason::Preempted(_)
+                | StepDownReason::VipManagerStopped
         );
         let is_healthy = match self.health.checks() {
             Health::Good | Health::Unknown | Health::Drained => true,

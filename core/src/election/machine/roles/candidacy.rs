@@ -6,7 +6,7 @@ use core::time::Duration;
 
 use crate::election::backoff::{Backoff, jitter};
 use crate::election::call::{Answer, Call, Change, Failure, FailureKind, OpId};
-use crate::election::candidate::{GroupRead, is_demoted};
+use crate::election::candidate::{Demotion, GroupRead};
 use crate::election::machine::attempt::Attempt;
 use crate::election::machine::{DeadlineReason, MachineContext};
 use crate::election::session::SessionId;
@@ -30,9 +30,8 @@ pub(crate) struct Candidacy {
     pub(crate) is_taken: bool,
     /// Whether the entry's content is out of date.
     outdated: bool,
-    /// Whether this host's `prefer` check was failing at the last request, so that the entry has a
-    /// lowered priority.
-    demoted: bool,
+    /// The reasons for a lowered priority that applied at the last request.
+    demotion: Demotion,
     /// Whether the group already has the maximum number of candidates, so that reads would not show
     /// this host's entry.
     left_out: bool,
@@ -55,11 +54,11 @@ impl Candidacy {
         if self.deadline(core).is_none_or(|(due, _)| now < due) {
             return;
         }
-        (self.is_registering, self.demoted) = (self.stands(core), core.health.is_failing());
+        (self.is_registering, self.demotion) = (self.stands(core), core.demotion());
         self.outdated = false;
-        let change = match (self.is_registering, self.demoted) {
-            (true, true) => Change::RegisterDemoted(own.clone()),
-            (true, false) => Change::RegisterCandidate(own.clone()),
+        let change = match (self.is_registering, self.demotion.is_none()) {
+            (true, false) => Change::RegisterDemoted(own.clone(), self.demotion),
+            (true, true) => Change::RegisterCandidate(own.clone()),
             (false, _) => Change::UnregisterCandidate(own.clone()),
         };
         let timeout = core.queued_timeout(core.params.pacing.entry_timeout);
@@ -85,7 +84,7 @@ impl Candidacy {
     /// process deleted their entries at once, the first handovers would queue behind those
     /// requests, and their VIPs would be down meanwhile.
     fn is_wrong(&self, core: &MachineContext) -> bool {
-        let outdated = self.outdated || self.demoted != core.health.is_failing();
+        let outdated = self.outdated || self.demotion != core.demotion();
         let differs = self.stands(core) != self.registered || outdated && self.registered;
         differs && !core.departure.wants_permit()
     }
@@ -121,7 +120,7 @@ impl Candidacy {
         let is_full = core.group.is_full(core.params.options.witness);
         let entry = core.group.by_session(own);
         // The store may have applied a timed-out request after a later one.
-        self.outdated |= entry.is_some_and(|entry| is_demoted(entry.priority) != self.demoted);
+        self.outdated |= entry.is_some_and(|entry| Demotion::of(entry.priority) != self.demotion);
         let is_listed = entry.is_some();
         let left_out = is_full && !is_listed;
         if core::mem::replace(&mut self.left_out, left_out) != left_out {

@@ -19,7 +19,9 @@ use core::time::Duration;
 use self::check_skew::CheckSkew;
 use super::removed::Tombstones;
 
-use crate::election::candidate::{Candidate, GroupRead, Member, NamedVips, Request, is_demoted};
+use crate::election::candidate::{
+    Candidate, Demotion, GroupRead, Member, NamedVips, Request, rank,
+};
 use crate::election::machine::Params;
 use crate::election::peer::GroupId;
 use crate::election::session::SessionId;
@@ -79,15 +81,16 @@ impl Group {
     pub(crate) fn update(&mut self, now: Timestamp, read: GroupRead) {
         let (candidates, voters, members) = (read.candidates, read.voters, read.members);
         self.arrivals.retain(|(_, at)| now < *at + SETTLING);
-        // With `health-mode: prefer`, a host stays a candidate while its health check fails. When
-        // the check passes again, treat the host as a candidate that has just arrived.
+        // A host stays a candidate while its `prefer` check fails or its vip-manager is stopped.
+        // When it has recovered, treat the host as a candidate that has just arrived.
         for entry in candidates
             .iter()
-            .filter(|entry| !is_demoted(entry.priority))
+            .filter(|entry| Demotion::of(entry.priority).is_none())
         {
-            let was_failing =
-                |was: &Candidate| was.session == entry.session && is_demoted(was.priority);
-            if self.candidates.iter().any(was_failing) {
+            let was_demoted = |was: &Candidate| {
+                was.session == entry.session && !Demotion::of(was.priority).is_none()
+            };
+            if self.candidates.iter().any(was_demoted) {
                 self.since.retain(|(of, _)| *of != entry.session);
             }
         }
@@ -248,11 +251,11 @@ impl Group {
         arrivals.count() >= RESTLESS
     }
 
-    /// Returns how many other candidates have a higher priority than `priority`.
+    /// Returns how many other candidates rank above a host that publishes `priority`.
     pub(crate) fn better(&self, own: &SessionId, priority: i32) -> u32 {
         let better = self
             .fit_others(own)
-            .filter(|candidate| candidate.priority > priority);
+            .filter(|candidate| rank(candidate.priority) > rank(priority));
         better.count().try_into().unwrap_or(u32::MAX)
     }
 

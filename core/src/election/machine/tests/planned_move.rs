@@ -1,8 +1,10 @@
-//! Tests of a leader that refuses a planned move while vip-manager leaves the VIP on its host.
+//! Tests of a leader that refuses a planned move while vip-manager leaves the VIP on its host,
+//! and of hosts whose vip-manager is stopped.
 
-use super::takeover::{options, others, successor};
+use super::takeover::{candidate, options, others, ours, successor};
 use super::*;
-use crate::election::candidate::Request;
+use crate::election::candidate::{DEMOTION, Demotion, Request, is_demoted};
+use crate::election::machine::VipManagerState;
 
 /// How long vip-manager may need to remove the VIP.
 const REMOVAL_TIME: Duration = Duration::from_secs(2);
@@ -73,6 +75,16 @@ impl Leader {
                 self.bench.answer_read(read);
             }
         }
+    }
+
+    fn report(&mut self, state: VipManagerState) {
+        self.bench.step(Event::VipManager(state));
+    }
+
+    /// Replaces the standbys web2 and web3 by hosts that publish these priorities.
+    fn see_standbys(&mut self, [second, third]: [i32; 2], request: Option<Request>) {
+        let all = vec![ours(), candidate("web2", second), candidate("web3", third)];
+        self.bench.answer_group(100, all, request);
     }
 
     fn pauses_in_seconds(&self) -> Vec<u64> {
@@ -180,4 +192,127 @@ fn leader_rewrites_its_key_if_a_delayed_write_marked_it_vacant() {
     (leader.index, leader.is_leaving) = (20, true);
     leader.run(3_000);
     assert!(leader.bench.leads() && !leader.is_leaving);
+}
+
+/// Returns the priority that a healthy host publishes while its vip-manager is stopped.
+fn stopped(configured: i32) -> i32 {
+    let demotion = Demotion {
+        lacks_vip_manager: true,
+        is_failing: false,
+    };
+    configured - demotion.amount()
+}
+
+#[test]
+fn priority_of_host_with_stopped_vip_manager_is_not_mistaken_for_a_failing_check() {
+    for configured in [-1000, 0, 1000] {
+        for (lacks_vip_manager, is_failing) in
+            [(false, false), (false, true), (true, false), (true, true)]
+        {
+            let demotion = Demotion {
+                lacks_vip_manager,
+                is_failing,
+            };
+            let published = configured - demotion.amount();
+            assert_eq!(Demotion::of(published), demotion);
+            assert_eq!(is_demoted(published), is_failing);
+            assert_eq!(published < -1000, !demotion.is_none());
+        }
+    }
+}
+
+#[test]
+fn host_with_stopped_vip_manager_lowers_its_priority_unless_it_has_the_vip() {
+    use VipManagerState::*;
+    for (state, is_lowered) in [
+        (NotStopped, false),
+        (StoppedWithVip, false),
+        (StoppedWithoutVip, true),
+        (StoppedVipUnknown, true),
+    ] {
+        let mut bench = Bench::with(options(), vec![]);
+        bench.answer(Kind::RegisterCandidate, Ok(Answer::Done));
+        bench.step(Event::VipManager(state));
+        assert_eq!(
+            bench.has_request(Kind::RegisterDemoted),
+            is_lowered,
+            "{state:?}"
+        );
+    }
+}
+
+#[test]
+fn standby_with_stopped_vip_manager_is_the_last_choice_as_successor() {
+    for (second, expected) in [
+        (-1000, "web2"),
+        (-1000 - DEMOTION, "web2"),
+        (stopped(0), "web3"),
+    ] {
+        let mut leader = Leader::new(None);
+        leader.vip = (None, false);
+        leader.see_standbys([second, stopped(1000)], None);
+        leader.bench.step(Event::Stop);
+        leader.run(100);
+        assert_eq!(successor(&leader.bench).as_deref(), Some(expected));
+    }
+}
+
+#[test]
+fn leader_with_vip_does_not_yield_to_standby_with_stopped_vip_manager() {
+    let failing = Health::Failing {
+        reason: "disk full".into(),
+        interval: None,
+    };
+    for health in [Health::Good, failing] {
+        let mut leader = Leader::new(Some(ms(4_000)));
+        let (index, to) = (100, Some("web3".to_owned()));
+        leader.see_standbys([stopped(0), stopped(1000)], Some(Request { index, to }));
+        leader.bench.step(Event::Health(health));
+        leader.run(30_000);
+        assert!(leader.bench.leads() && leader.vacated_at.is_empty());
+    }
+}
+
+#[test]
+fn leader_with_stopped_vip_manager_hands_over_after_vip_is_absent_for_ten_seconds() {
+    // The refused preemptions have paused further ones for longer than this test lasts.
+    let mut leader = Leader::new(Some(ms(4_000)));
+    leader.report(VipManagerState::StoppedWithVip);
+    leader.run(90_000);
+    leader.vip = (None, false);
+    leader.report(VipManagerState::StoppedWithoutVip);
+    leader.run(9_900);
+    assert!(leader.bench.leads());
+    leader.run(200);
+    assert_eq!(successor(&leader.bench).as_deref(), Some("web3"));
+    let reason = leader.bench.machine.status().step_down_reason;
+    assert_eq!(reason, Some(StepDownReason::VipManagerStopped));
+}
+
+#[test]
+fn leader_with_stopped_vip_manager_stays_unless_a_handover_would_restore_the_vip() {
+    use VipManagerState::*;
+    for (states, standby) in [
+        ([StoppedWithVip; 2], 0),
+        ([StoppedVipUnknown; 2], 0),
+        ([StoppedWithoutVip, NotStopped], 0),
+        ([StoppedWithoutVip; 2], stopped(1000)),
+    ] {
+        let mut leader = Leader::new(None);
+        leader.vip = (None, false);
+        leader.see_standbys([standby; 2], None);
+        for state in states {
+            leader.report(state);
+            leader.run(9_000);
+        }
+        assert!(leader.bench.leads(), "{states:?}");
+    }
+}
+
+#[test]
+fn handover_for_absent_vip_is_refused_if_the_vip_has_returned_unnoticed() {
+    let mut leader = Leader::new(None);
+    leader.report(VipManagerState::StoppedWithoutVip);
+    leader.run(20_000);
+    assert!(leader.bench.leads() && !leader.vacated_at.is_empty());
 }

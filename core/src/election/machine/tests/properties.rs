@@ -82,7 +82,7 @@ fn answer(call: &Call, index: u64, choice: u8) -> Result<Answer, Failure> {
         | Call::RegisterLivenessCheck { .. }
         | Call::PassLivenessCheck
         | Call::DeregisterLivenessCheck
-        | Call::Change(Change::RegisterCandidate(_) | Change::RegisterDemoted(_))
+        | Call::Change(Change::RegisterCandidate(_) | Change::RegisterDemoted(..))
         | Call::Change(Change::UnregisterCandidate(_))
         | Call::Change(
             Change::DropSwitchover { .. }
@@ -280,7 +280,7 @@ impl Watcher {
                 | Call::PassLivenessCheck
                 | Call::DeregisterLivenessCheck
                 | Call::WatchGroup { .. }
-                | Call::Change(Change::RegisterCandidate(_) | Change::RegisterDemoted(_))
+                | Call::Change(Change::RegisterCandidate(_) | Change::RegisterDemoted(..))
                 | Call::Change(Change::UnregisterCandidate(_))
                 | Call::Change(
                     Change::DropSwitchover { .. }

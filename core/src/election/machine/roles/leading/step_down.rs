@@ -109,6 +109,9 @@ impl Leading {
         let due = self.challengers(core, own).filter(|(_, at)| *at <= now);
         let best = core.best_of(due.map(|(candidate, _)| candidate))?;
         let plan = HandoverPlan::to(&best.value);
+        if core.restores_vip_from(best).is_some_and(|at| at <= now) {
+            return Some((StepDownReason::VipManagerStopped, plan));
+        }
         if let Health::Failing { reason, .. } = core.health.checks() {
             return (!self.is_confirmation_old(now))
                 .then(|| (StepDownReason::Unhealthy(reason.clone()), plan));
@@ -116,14 +119,16 @@ impl Leading {
         Some((StepDownReason::Preempted(best.value.clone()), plan))
     }
 
-    /// Returns the candidates that are healthier than this leader or have a higher priority, and so
-    /// should replace it. Each comes with the earliest time for that handover.
+    /// Returns the candidates that should replace this leader, because they are healthier, have a
+    /// higher priority, or would add the VIP that it lacks. Each comes with the earliest time for
+    /// that handover.
     pub(super) fn challengers<'a>(
         &self,
         core: &'a MachineContext,
         own: &'a SessionId,
     ) -> impl Iterator<Item = (&'a Candidate, Timestamp)> {
-        let mut earliest = self.tenure.since() + MAX_VIEW_AGE;
+        let view_is_current_at = self.tenure.since() + MAX_VIEW_AGE;
+        let mut earliest = view_is_current_at;
         if !core.health.is_failing() {
             earliest = earliest.max(self.moves.preemptible_from());
         }
@@ -131,7 +136,11 @@ impl Leading {
             .eligible(own, None)
             .filter(|candidate| !core.group.differs_from(&candidate.session, &core.params));
         agreeing.filter_map(move |candidate| {
-            Some((candidate, core.preferred_from(candidate)?.max(earliest)))
+            let preferred = core.preferred_from(candidate).map(|at| at.max(earliest));
+            // The pause after a refused move must not prolong an outage.
+            let restores = core.restores_vip_from(candidate);
+            let restores = restores.map(|at| at.max(view_is_current_at));
+            Some((candidate, preferred.into_iter().chain(restores).min()?))
         })
     }
 }

@@ -6,7 +6,7 @@ use alloc::format;
 use core::time::Duration;
 
 use super::{Leading, MAX_VIEW_AGE};
-use crate::election::candidate::Request;
+use crate::election::candidate::{Demotion, Request};
 use crate::election::machine::MachineContext;
 use crate::election::machine::attempt::Attempt;
 use crate::election::session::SessionId;
@@ -68,6 +68,7 @@ impl Leading {
         let Some((request, _, old)) = unwanted.filter(|(_, at, _)| now >= *at) else {
             return;
         };
+        let next = core.best_of(core.eligible(own, request.to.as_deref()));
         let why = match &request.to {
             _ if old => "the request was made before this host became the leader".to_owned(),
             Some(to) if *to == core.params.value => format!("{to} is already the leader"),
@@ -75,9 +76,10 @@ impl Leading {
             Some(to) if core.group.knows_other_addresses_of(to, &core.params) => {
                 format!("{to} has different VIPs configured for this group")
             }
-            to if core.successor(own, to.as_deref()).is_some() => {
-                "the target host's health check is failing".to_owned()
+            _ if next.is_some_and(|next| Demotion::of(next.priority).lacks_vip_manager) => {
+                "vip-manager is stopped on the target host".to_owned()
             }
+            _ if next.is_some() => "the target host's health check is failing".to_owned(),
             Some(to) => format!("{to} is not a standby"),
             None => "there is no standby".to_owned(),
         };

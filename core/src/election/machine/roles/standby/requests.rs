@@ -270,7 +270,7 @@ impl Standby {
                     .max(core.history.forgotten_until());
                 let released = self.released.filter(|_| core.is_outvoted());
                 let at = released.map_or(at, |(_, since)| at.max(since + MISMATCH_DELAY));
-                let at = match self.released.filter(|_| core.health.is_failing()) {
+                let at = match self.released.filter(|_| !core.demotion().is_none()) {
                     Some((_, since)) => at.max(core.ranked_acquire_at(own?, since, false)),
                     None => at,
                 };
