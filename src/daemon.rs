@@ -4,6 +4,7 @@ mod addresses;
 pub(crate) mod certificates;
 pub(crate) mod checks;
 mod common;
+mod companion;
 mod control;
 mod descriptors;
 mod elector;

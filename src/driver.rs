@@ -17,13 +17,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
+use futures_util::stream::BoxStream;
 use futures_util::{FutureExt, StreamExt};
 use tokio::sync::{AcquireError, OwnedSemaphorePermit, Semaphore, mpsc, oneshot, watch};
 use vip_base::clock::Clock;
 use vip_core::election::call::FailureKind;
 use vip_core::election::health::Health;
 use vip_core::election::machine::removed::removed_addresses;
-use vip_core::election::machine::{Action, DeadlineReason, Event, Machine, Observation, Params};
+use vip_core::election::machine::{
+    Action, DeadlineReason, Event, Machine, Observation, Params, VipManagerState,
+};
 use vip_core::election::pacing::Pacing;
 use vip_core::election::peer::{GroupId, Reachability};
 use vip_core::election::session::SessionId;
@@ -104,6 +107,9 @@ pub fn run<S: Store, C: Clock, M: SessionRecorder, O: Peers>(
     let (pacing, group_id) = (Arc::clone(&params.pacing), params.group);
     let (machine, actions) = Machine::start(params, clock.now(), seed);
 
+    let vip_manager = probes
+        .as_ref()
+        .and_then(|probes| probes.vip_manager_states());
     let mut runner = ActionRunner::new(group, store, memory, peers, probes);
     runner.carry_out(&machine, actions);
     runner.write_record();
@@ -113,6 +119,7 @@ pub fn run<S: Store, C: Clock, M: SessionRecorder, O: Peers>(
         clock,
         link,
         health,
+        vip_manager,
         stop,
         stopping: false,
         stop_deadline: None,
@@ -139,6 +146,8 @@ struct Driver<S, C, M, O> {
     clock: C,
     link: Option<Link>,
     health: watch::Receiver<Health>,
+    /// The changes of vip-manager's state. `None` if this daemon manages the VIP itself.
+    vip_manager: Option<BoxStream<'static, VipManagerState>>,
     stop: oneshot::Receiver<()>,
     /// Whether the request to stop has been received.
     stopping: bool,
@@ -317,6 +326,7 @@ impl<S: Store, C: Clock, M: SessionRecorder, O: Peers> Driver<S, C, M, O> {
                 Some(Event::Completed { op, result })
             }
             health = next_health(&mut self.health) => Some(Event::Health(health)),
+            Some(state) = async { self.vip_manager.as_mut()?.next().await } => Some(Event::VipManager(state)),
             news = self.runner.peers.next_update(listens_to) => match news {
                 PeerUpdate::Received(peer_message) => Some(peer_message.into()),
                 PeerUpdate::Silence => None,
@@ -405,6 +415,7 @@ impl<S: Store, C: Clock, M: SessionRecorder, O: Peers> Driver<S, C, M, O> {
         {
             let (group, before) = (&self.runner.group, &self.snapshot_tx.borrow().status);
             transition_log::log_pause(group, now.since(due.unwrap_or(now)), before, &status);
+            transition_log::log_left_vip(group, self.runner.conflicting_vip, &status);
             transition_log::log(group, now, before, &status);
             self.countdown.log(group, now, &status);
         }

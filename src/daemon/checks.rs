@@ -3,7 +3,6 @@
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr};
-use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
@@ -19,10 +18,11 @@ use vip_store::consul::rule::Rule;
 use vip_store::servers::{Server, StoreHealth};
 
 use super::certificates::Reach;
+use super::companion::CompanionChecks;
 use super::links;
 use super::store::AdminClient;
 use super::stray_vips::StrayVips;
-use crate::config::Group;
+use crate::config::{Group, Hooks};
 use crate::follow::{Cluster, Source};
 use crate::health::GroupChecks;
 use crate::interfaces::{lacks_address, only_dead_link};
@@ -34,9 +34,7 @@ use crate::status::verdict::links::{Link, Links};
 use crate::status::verdict::repair_delay::ProblemTimers;
 use crate::status::verdict::servers::{ServerFaults, is_refused};
 use crate::status::verdict::{Kind, Reason, State, Verdict};
-use crate::system::vip_manager::VipManagerWatch;
 use crate::vip::own_routes::obstacle;
-use crate::vip::probe::Manager;
 use crate::vip::shared_kernel::SharedKernel;
 use crate::wording;
 
@@ -330,6 +328,7 @@ pub(super) async fn of_patroni(
 pub(super) async fn of_host(
     registry: StatusRegistry,
     groups: watch::Receiver<Vec<Arc<Group>>>,
+    hooks: watch::Receiver<Hooks>,
     kernel: Option<Arc<SharedKernel>>,
     store: Option<AdminClient>,
     polled: GroupChecks,
@@ -337,7 +336,8 @@ pub(super) async fn of_host(
     let (mut findings, mut symptoms) = (registry.checks.subscribe(), ProblemTimers::default());
     let mut writes_at = Instant::now();
     let mut interval = WriteThrottle::default();
-    let (mut stray_vips, mut manager) = (StrayVips::default(), VipManagerWatch::default());
+    let mut stray_vips = StrayVips::default();
+    let mut companion = CompanionChecks::new(store.is_some());
     loop {
         // Track how long each problem has lasted, so that repair advice can be held back until a
         // problem persists.
@@ -348,14 +348,13 @@ pub(super) async fn of_host(
             .is_some()
             .then(|| symptoms.persistent_codes(&verdicts(&registry), clock::now()));
         let configured = groups.borrow().clone();
-        if configured.iter().any(|group| Manager::of(group).is_some()) {
-            let update = spawn_blocking(move || manager.updated(Path::new("/")));
-            manager = update.await.unwrap_or_default();
-        }
+        companion.check_manager(&configured).await;
+        let has_standby_hook = hooks.borrow().on_standby.is_some();
+        let companions = companion.check_vips(&registry, &configured, has_standby_hook);
         let of_group = |group: &Arc<Group>| {
             let mut reasons = match &kernel {
                 Some(kernel) => of_routes(group, kernel),
-                None => of_vip_manager(group, manager.is_stopped, store.is_some()),
+                None => of_vip_manager(group, companion.manager.is_stopped, store.is_some()),
             };
             let check_id = group.session.check_id.as_deref();
             reasons.extend(check_id.filter(|id| polled.is_hidden(id)).map(hidden_check));
@@ -368,9 +367,9 @@ pub(super) async fn of_host(
         };
         let warnings = configured.iter().filter_map(warning).collect();
         let dead_link = only_dead_link();
-        let strays = stray_vips.update(clock::now(), &registry, &configured);
+        let strays = stray_vips.update(clock::now(), &registry, &configured, &companions);
         registry.update_checks(|checks| {
-            checks.stray_vips = strays;
+            (checks.stray_vips, checks.companions) = (strays, companions);
             checks.dead_link = dead_link;
             (checks.of_groups, checks.warnings, checks.persistent_codes) =
                 (of_groups, warnings, lasting);

@@ -32,6 +32,7 @@ use crate::runtime::RuntimeDirectory;
 use crate::runtime::disk::Disk;
 use crate::runtime::secret::SecretFile;
 use crate::runtime::session::{LastRecord, SessionFile, SessionWriter};
+use crate::status::checks::Checks;
 use crate::status::snapshot::Snapshot;
 use crate::status::socket::StatusSocket;
 use crate::vip::probe::Prober;
@@ -60,6 +61,8 @@ pub(super) struct ProcessContext {
     pub(super) machine: Option<MachineId>,
     pub(super) kernel: Option<Arc<SharedKernel>>,
     pub(super) prober: Arc<Prober>,
+    /// The results of the daemon's periodic checks of this host.
+    pub(super) host_checks: watch::Receiver<Arc<Checks>>,
     pub(super) clock: BootClock,
     pub(super) peer_network: PeerNetwork,
     pub(super) health: watch::Receiver<Health>,
@@ -179,6 +182,7 @@ impl ProcessContext {
             previous_session: before,
             process: self.process,
             prober: Arc::clone(&self.prober),
+            host_checks: self.host_checks.clone(),
             new_address_check: match *self.has_machine_file.borrow() {
                 true => NewAddressCheck::FullWait,
                 false => NewAddressCheck::SingleProbe,

@@ -141,6 +141,7 @@ fn context(
         config: config.clone(),
         directory: services.directory.clone(),
         prober: Arc::new(Prober::new(kernel.clone())),
+        host_checks: services.registry.checks.subscribe(),
         disk: services.disk.clone(),
         peer_network: PeerNetwork::open(config, store.clone(), kernel.as_ref()),
         store,

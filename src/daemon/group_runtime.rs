@@ -28,6 +28,7 @@ use super::store::GroupStore;
 use crate::driver::{self, Environment};
 use crate::peers::wire::group_id;
 use crate::runtime::session::SessionWriter;
+use crate::status::checks::Checks;
 use crate::status::snapshot::Snapshot;
 use crate::vip::probe::Prober;
 use crate::vip::task::LeftOut;
@@ -54,6 +55,7 @@ pub(super) struct GroupRuntime {
     /// A random ID of this process, which is part of its session names.
     pub(super) process: u64,
     pub(super) prober: Arc<Prober>,
+    pub(super) host_checks: watch::Receiver<Arc<Checks>>,
     pub(super) new_address_check: NewAddressCheck,
     pub(super) clock: BootClock,
     pub(super) snapshot_tx: watch::Sender<Snapshot>,
@@ -107,6 +109,7 @@ impl GroupRuntime {
         });
         let probes = Box::new(GroupProbes {
             prober: self.prober,
+            host_checks: self.host_checks,
             group,
             others,
             withheld_changed: Arc::default(),

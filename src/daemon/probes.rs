@@ -5,17 +5,19 @@ use std::net::IpAddr;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
+use futures_util::stream::{self, BoxStream};
 use tokio::runtime::Handle;
-use tokio::sync::{Notify, mpsc};
+use tokio::sync::{Notify, mpsc, watch};
 use tokio::task::JoinSet;
 use tracing::{info, warn};
 use vip_base::clock;
 use vip_base::lock::lock;
-use vip_core::election::machine::Event;
 use vip_core::election::machine::new_addresses::{
     NewAddressCheck, NewAddresses, ProbeReply, ReplySource,
 };
+use vip_core::election::machine::{Event, VipManagerState};
 use vip_core::election::session::SessionId;
 use vip_core::election::status::Occupant;
 use vip_core::vip::leader_watch::{Answerer, LeaderReport, LeaderWatch};
@@ -24,6 +26,7 @@ use vip_core::vip::other_machines::OtherMachines;
 use crate::config::Group;
 use crate::driver::Probes;
 use crate::peers::UNKNOWN_LEADER;
+use crate::status::checks::Checks;
 use crate::status::mistakes::list;
 use crate::status::snapshot::Snapshot;
 use crate::vip::duplicates::DuplicateWatch;
@@ -33,6 +36,8 @@ use crate::vip::probing::ProbeSender;
 pub(super) struct GroupProbes {
     pub(super) prober: Arc<Prober>,
     pub(super) group: Arc<Group>,
+    /// The results of the daemon's periodic checks of this host.
+    pub(super) host_checks: watch::Receiver<Arc<Checks>>,
     pub(super) others: Arc<Mutex<OtherMachines>>,
     /// Wakes the task that adds the VIPs when the set of VIPs that it must not add changes. These
     /// are the VIPs that were removed from the group, and new ones that are still being probed.
@@ -148,8 +153,35 @@ impl Probes for GroupProbes {
         })
     }
 
-    fn check_local_vip(&self) -> (Option<Duration>, bool) {
-        self.prober.check_local_vip(&self.group)
+    fn check_local_vip(&self) -> (Option<Duration>, Option<IpAddr>) {
+        let found = self
+            .host_checks
+            .borrow()
+            .companions
+            .get(self.group.name())
+            .cloned();
+        self.prober
+            .check_local_vip(&self.group, &found.unwrap_or_default())
+    }
+
+    fn vip_manager_states(&self) -> Option<BoxStream<'static, VipManagerState>> {
+        self.group.removal_time?;
+        let start = (
+            self.host_checks.clone(),
+            Arc::clone(&self.group),
+            VipManagerState::default(),
+        );
+        let states = stream::unfold(start, |(mut checks, group, last)| async move {
+            let state = |checks: &Checks| Some(checks.companions.get(group.name())?.state);
+            let differs = |checks: &Arc<Checks>| state(checks).is_some_and(|state| state != last);
+            let next = checks
+                .wait_for(differs)
+                .await
+                .ok()
+                .and_then(|newest| state(&newest))?;
+            Some((next, (checks, group, next)))
+        });
+        Some(states.fuse().boxed())
     }
 
     fn claims(&self) -> Option<mpsc::Receiver<Occupant>> {

@@ -152,6 +152,7 @@ impl Services {
         self.tasks.spawn(checks::of_host(
             registry.clone(),
             groups,
+            settings.hooks.subscribe(),
             routing,
             reporting,
             polled,

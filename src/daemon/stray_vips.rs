@@ -7,6 +7,7 @@ use std::sync::Arc;
 use vip_core::election::time::Timestamp;
 
 use crate::config::Group;
+use crate::status::checks::Companion;
 use crate::status::registry::StatusRegistry;
 use crate::vip::probe::Manager;
 
@@ -23,10 +24,12 @@ impl StrayVips {
         now: Timestamp,
         registry: &StatusRegistry,
         groups: &[Arc<Group>],
+        companions: &BTreeMap<String, Companion>,
     ) -> BTreeMap<String, IpAddr> {
         let previous = std::mem::take(&mut self.0);
         let exposed = BTreeMap::from_iter(groups.iter().filter_map(|group| {
-            let manager = Manager::of(group)?;
+            let may_keep_vip = companions.get(group.name())?.may_keep_vip;
+            let manager = Manager::of(group).filter(|_| !may_keep_vip)?;
             Some((group.name(), (manager.exposed_vip()?, manager.removal_time)))
         }));
         let mut overdue = BTreeMap::new();

@@ -8,13 +8,13 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, Shared};
-use futures_util::stream::FuturesUnordered;
+use futures_util::stream::{BoxStream, FuturesUnordered};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout};
 use tracing::trace;
 use vip_core::election::call::{Answer, Call, Failure, FailureKind, OpId};
 use vip_core::election::machine::new_addresses::{NewAddressCheck, NewAddresses, ProbeReply};
-use vip_core::election::machine::{Action, Event, Machine};
+use vip_core::election::machine::{Action, Event, Machine, VipManagerState};
 use vip_core::election::peer::Neighbours;
 use vip_core::election::session_record::SessionRecord;
 use vip_core::election::status::Occupant;
@@ -85,9 +85,13 @@ pub trait Probes: Send {
     /// Performs [`Action::CheckAddress`]: checks whether vip-manager still has the VIP on this
     /// host.
     ///
-    /// Returns the two fields of [`Event::AddressChecked`]: how long vip-manager may need to remove
-    /// the VIP (`None` if it is gone), and whether the VIP was actually seen here.
-    fn check_local_vip(&self) -> (Option<Duration>, bool);
+    /// Returns how long vip-manager may need to remove the VIP (`None` if it is gone), and the IP
+    /// on this host that would cause a split brain with the next leader, if any.
+    fn check_local_vip(&self) -> (Option<Duration>, Option<IpAddr>);
+
+    /// Returns the changes of vip-manager's state on this host, or `None` if this daemon manages the
+    /// VIP itself.
+    fn vip_manager_states(&self) -> Option<BoxStream<'static, VipManagerState>>;
 
     /// Subscribes to other machines' ARP or NDP claims to the group's VIPs. While the receiver
     /// exists, claims are passed to it instead of being answered with our own announcement.
@@ -127,6 +131,8 @@ pub(super) struct ActionRunner<S, M, O> {
     pub(super) probes: Option<Box<dyn Probes>>,
     /// The check for another holder of the VIP, while it is in flight.
     pub(super) probe: Option<BoxFuture<'static, Option<Event>>>,
+    /// The IP that the last [`Action::CheckAddress`] found on this host, for the log.
+    pub(super) conflicting_vip: Option<IpAddr>,
     /// The probe of the VIPs that are new to the group, while it is in flight.
     pub(super) new_address_probe: Option<BoxFuture<'static, Option<Event>>>,
     /// A session record that is still to be written, before the next store request or at the end of
@@ -159,6 +165,7 @@ impl<S: Store, M: SessionRecorder, O: Peers> ActionRunner<S, M, O> {
             neighbours: None,
             probes,
             probe: None,
+            conflicting_vip: None,
             new_address_probe: None,
             next_record: None,
             session_record: None,
@@ -221,7 +228,9 @@ impl<S: Store, M: SessionRecorder, O: Peers> ActionRunner<S, M, O> {
                 }
                 Action::CheckAddress => {
                     let found = self.probes.as_ref().map(|probes| probes.check_local_vip());
-                    let (stays_for, is_seen) = found.unwrap_or_default();
+                    let (stays_for, conflicting_vip) = found.unwrap_or_default();
+                    self.conflicting_vip = conflicting_vip;
+                    let is_seen = conflicting_vip.is_some();
                     self.probe =
                         Some(ready(Some(Event::AddressChecked { stays_for, is_seen })).boxed());
                 }

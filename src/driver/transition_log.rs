@@ -1,6 +1,7 @@
 //! Logs each transition of a group's election once. Monitoring systems search for the wording of
 //! some of these messages.
 
+use std::net::IpAddr;
 use std::time::Duration;
 
 use tracing::{error, info, warn};
@@ -66,6 +67,28 @@ pub(super) fn not_remembered(group: &str, error: &str) {
         "cannot save the session record, so a restart after a crash must wait for the session to \
          expire; check that the runtime directory is writable and not full"
     );
+}
+
+/// Logs a warning if a handover has just found that vip-manager did not remove `vip` from this host.
+pub(super) fn log_left_vip(group: &str, vip: Option<IpAddr>, after: &Status) {
+    let address = vip.map(tracing::field::display);
+    if after.is_address_left {
+        warn!(
+            group,
+            address,
+            "vip-manager has not removed the VIP from this host; releasing the lock anyway; check \
+             that vip-manager runs, and remove the VIP manually if it is still here"
+        );
+    }
+    if let Some(reason) = &after.refused_move {
+        warn!(
+            group,
+            address,
+            %reason,
+            "refusing to hand over, because vip-manager has not removed the VIP from this host; still leading; \
+             start or restart vip-manager here"
+        );
+    }
 }
 
 /// Logs a warning if the lease has just expired because this process woke up too `late` after its
@@ -176,21 +199,6 @@ fn log_takeover(group: &str, before: &Status, after: &Status) {
         ),
         (Some(_), None) => info!(group, "this host's trigger value is unique again"),
         (None, None) | (Some(_), Some(_)) => {}
-    }
-    if after.is_address_left {
-        warn!(
-            group,
-            "vip-manager has not removed the VIP from this host; releasing the lock anyway; check \
-             that vip-manager runs, and remove the VIP manually if it is still here"
-        );
-    }
-    if let Some(reason) = &after.refused_move {
-        warn!(
-            group,
-            %reason,
-            "refusing to hand over, because vip-manager has not removed the VIP from this host; still leading; \
-             start or restart vip-manager here"
-        );
     }
     if let Some(to) = &after.handed_to {
         info!(group, to, "lock handed over");

@@ -166,7 +166,7 @@ impl<S: Admin> Operator<'_, S> {
         has_host_key: bool,
     ) -> Error {
         let groups = Vec::from_iter(refused.iter().map(|one| one.group.as_str()));
-        let why = HandoverError::VipNotRemoved(host.to_owned());
+        let why = HandoverError::vip_not_removed(host, refused);
         let error = Error::Refused(format!("{}: {why}", listed(&groups, MAX_LISTED_GROUPS)));
         let new = groups_where(before, |view| !refuse::is_drained(view, host));
         let withdrawal = async {

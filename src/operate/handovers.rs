@@ -47,10 +47,10 @@ pub(super) enum HandoverError {
     Ignored,
     /// The named leader refused the handover, because vip-manager did not remove the VIP.
     #[error(
-        "{0} is still the leader, because its vip-manager did not remove the VIP; start or \
+        "{0} is still the leader, because its vip-manager did not remove {1}; start or \
          restart vip-manager on {0}, then try again"
     )]
-    VipNotRemoved(String),
+    VipNotRemoved(String, String),
     #[error(
         "the leader did not hand over within {} s, so the request was cancelled. The leader may be unable to reach the standby or {}; see `vip-elector status` and the leader's log",
         HANDOVER_TIMEOUT.as_secs(),
@@ -67,15 +67,32 @@ pub(super) enum HandoverError {
     Unconfirmed(String),
 }
 
+impl HandoverError {
+    /// Returns the error for handovers that `host` has refused because it still had the VIP.
+    pub(super) fn vip_not_removed<'a>(
+        host: &str,
+        refused: impl IntoIterator<Item = &'a Succession>,
+    ) -> Self {
+        let vips = Vec::from_iter(refused.into_iter().filter_map(|one| one.leader_vip));
+        let vip = match vips[..] {
+            [vip] => format!("the VIP {vip}"),
+            _ => "the VIP".to_owned(),
+        };
+        Self::VipNotRemoved(host.to_owned(), vip)
+    }
+}
+
 impl Reason for HandoverError {
     fn kind(&self) -> Self {
         match self {
             Self::Refused(why) => Self::Refused(why.kind()),
             Self::NotWritten(message) => Self::NotWritten(without_numbers(message)),
             Self::StoreUnreachable(message) => Self::StoreUnreachable(without_numbers(message)),
+            Self::VipNotRemoved(host, vip) => {
+                Self::VipNotRemoved(host.clone(), without_numbers(vip))
+            }
             Self::AlreadyRequested
             | Self::Ignored
-            | Self::VipNotRemoved(_)
             | Self::TimedOut
             | Self::NotCancelled
             | Self::OtherLeader { .. }
@@ -117,7 +134,10 @@ impl Request {
             // the request before it writes its name back to the lock. Stopping between those steps
             // would report the wrong error.
             Removal::Awaited => return true,
-            Removal::Failed => Err(HandoverError::VipNotRemoved(self.succession.from.clone())),
+            Removal::Failed => Err(HandoverError::vip_not_removed(
+                &self.succession.from,
+                [&self.succession],
+            )),
         };
         (self.index, self.outcome) = (self.index.filter(|_| is_requested), outcome);
         false

@@ -7,11 +7,13 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use vip_base::calendar::{rfc3339, whole_seconds};
+use vip_core::election::machine::VipManagerState;
 use vip_core::election::time::Timestamp;
 use vip_core::election::voters::MachineId;
 use vip_store::servers::StoreHealth;
 use vip_store::validity::Validity;
 
+use crate::status::verdict::companion::CompanionReport;
 use crate::status::verdict::drift::Settings;
 use crate::status::verdict::links::Links;
 use crate::status::verdict::network::NetworkReport;
@@ -55,6 +57,8 @@ pub(crate) struct Checks {
     pub(crate) of_servers: Vec<Reason>,
     /// The problems that would keep this host from serving a group, by group.
     pub(crate) of_groups: BTreeMap<String, Vec<Reason>>,
+    /// The findings for each group in which this daemon only elects.
+    pub(crate) companions: BTreeMap<String, Companion>,
     /// The VIPs that vip-manager has left on this host although another host leads, by group.
     pub(crate) stray_vips: BTreeMap<String, IpAddr>,
     /// Maps a group's name to the message of its Consul health check, if that check is in the
@@ -78,6 +82,18 @@ pub(crate) struct Checks {
     /// The state of Patroni's members, including whether each could get the VIP. `None` except in
     /// Patroni mode.
     pub(crate) patroni: Option<Patroni>,
+}
+
+/// The result of checking vip-manager and the VIP on this host, for one group.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(crate) struct Companion {
+    pub(crate) state: VipManagerState,
+    pub(crate) report: CompanionReport,
+    /// Whether the VIP may stay on this host while another host leads, because the group evidently
+    /// does not use vip-manager.
+    pub(crate) may_keep_vip: bool,
+    /// The VIPs in the other candidates' config files, as far as those hosts have reported them.
+    pub(crate) standby_vips: Vec<IpAddr>,
 }
 
 /// The result of checking a hook's command without running it.

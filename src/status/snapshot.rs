@@ -137,7 +137,7 @@ pub struct Snapshot {
     /// The state of the lock at the last read from the store. `entries` is the last read of the
     /// keys below the lock's key.
     lock: Option<LockState>,
-    entries: Option<Arc<GroupRead>>,
+    pub(crate) entries: Option<Arc<GroupRead>>,
     /// The network reports of the other hosts, parsed from `entries`. They are cached because every
     /// status change needs them.
     network_reports: Arc<BTreeMap<String, NetworkReport>>,

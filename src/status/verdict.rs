@@ -4,6 +4,7 @@
 //! Every verdict is created by `evaluate`. A command may then add findings about its own machine, such
 //! as a service that is not running. The election never depends on the verdict.
 
+pub(crate) mod companion;
 pub(crate) mod drift;
 mod facts;
 mod host;

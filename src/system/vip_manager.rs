@@ -22,6 +22,11 @@ pub(crate) struct VipManagerWatch {
 }
 
 impl VipManagerWatch {
+    /// Returns whether vip-manager has been seen running, or its unit is enabled.
+    pub(crate) const fn is_known(&self) -> bool {
+        self.last_seen.is_some() || self.is_stopped
+    }
+
     /// Checks whether vip-manager is running, using the file system below `root`, and returns the
     /// new state. May block.
     pub(crate) fn updated(self, root: &Path) -> Self {

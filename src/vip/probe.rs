@@ -15,6 +15,7 @@ use vip_netlink::{Error, Mac};
 
 use crate::config::{Group, Vip};
 use crate::interfaces::{exposes_address, lacks_address};
+use crate::status::checks::Companion;
 use crate::vip::probing::ProbeMode;
 use crate::vip::shared_kernel::SharedKernel;
 
@@ -48,23 +49,29 @@ impl Prober {
     }
 
     /// Checks whether this host still has the group's VIP, if the separate program vip-manager is
-    /// responsible for removing it. Returns `(removal_time, is_exposed)`:
+    /// responsible for removing it. Returns `(removal_time, conflicting_vip)`:
     ///
     /// - `removal_time`: how long vip-manager may need to remove the VIP. `None` if this host
     ///   certainly does not have the VIP.
-    /// - `is_exposed`: whether other machines can reach the VIP on this host. If so, it would
-    ///   conflict with the VIP on the next leader.
-    pub(crate) fn check_local_vip(&self, group: &Group) -> (Option<Duration>, bool) {
-        // Check both the old and the new settings, since vip-manager may still run with those from
-        // the group's start.
+    /// - `conflicting_vip`: the IP on this host that would cause a split brain with the next
+    ///   leader, if any.
+    pub(crate) fn check_local_vip(
+        &self,
+        group: &Group,
+        found: &Companion,
+    ) -> (Option<Duration>, Option<IpAddr>) {
         let newest = lock(&self.managers).get(group.name()).copied();
+        let current = newest.or_else(|| Manager::of(group));
+        let conflicting_vip = current
+            .filter(|_| !found.may_keep_vip)
+            .and_then(|manager| manager.conflicting_vip(&found.standby_vips));
+        // Wait for the VIP of the old settings too, since vip-manager may still run with those from
+        // the group's start.
         let both = Manager::of(group).into_iter().chain(newest);
-        let left: Vec<_> = both
-            .filter(|manager| !manager.vip.is_some_and(lacks_address))
-            .collect();
-        let is_seen = left.iter().any(|manager| manager.exposed_vip().is_some());
-        let removal_time = left.iter().map(|manager| manager.removal_time).max();
-        (removal_time, is_seen)
+        let left = both
+            .filter(|manager| conflicting_vip.is_some() || !manager.vip.is_some_and(lacks_address));
+        let removal_time = left.map(|manager| manager.removal_time).max();
+        (removal_time, conflicting_vip)
     }
 
     /// Returns the longest time that vip-manager may need to remove a VIP, across all groups.
@@ -109,10 +116,11 @@ impl Prober {
 #[derive(Clone, Copy)]
 pub(crate) struct Manager {
     /// `None` if the file names no VIP.
-    vip: Option<IpAddr>,
+    pub(crate) vip: Option<IpAddr>,
     /// How long vip-manager may need to remove the VIP after the trigger key has changed.
     pub(crate) removal_time: Duration,
-    is_routed: bool,
+    /// Whether a provider routes the VIP, so that no host needs to add it.
+    pub(crate) is_routed: bool,
 }
 
 impl Manager {
@@ -129,7 +137,13 @@ impl Manager {
     /// Returns the VIP if it is on this host and reachable from the network, so that it would
     /// conflict with another leader's.
     pub(crate) fn exposed_vip(&self) -> Option<IpAddr> {
-        self.vip
-            .filter(|vip| !self.is_routed && exposes_address(*vip))
+        self.conflicting_vip(&[])
+    }
+
+    /// Returns an IP that is reachable on this host, and that the next leader would add: either the
+    /// configured VIP, or one of `standby_vips`. Those differ while the VIP is being changed.
+    pub(crate) fn conflicting_vip(&self, standby_vips: &[IpAddr]) -> Option<IpAddr> {
+        let mut vips = self.vip.iter().chain(standby_vips).copied();
+        vips.find(|vip| !self.is_routed && exposes_address(*vip))
     }
 }

@@ -2,6 +2,8 @@
 //! VIP.
 
 mod stalled_manager;
+mod stopped_manager;
+mod without_manager;
 
 use std::error::Error;
 use std::time::{Duration, Instant};
@@ -30,7 +32,12 @@ pub(crate) fn trials() -> Vec<Trial> {
         ),
     ];
     let trials = tests.map(|(name, test)| Trial::test(name, move || run(test)));
-    Vec::from_iter(trials.into_iter().chain(stalled_manager::trials()))
+    let more = [
+        stalled_manager::trials(),
+        stopped_manager::trials(),
+        without_manager::trials(),
+    ];
+    Vec::from_iter(trials.into_iter().chain(more.into_iter().flatten()))
 }
 
 fn run(test: Test) -> Result<(), Failed> {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use vip_core::election::candidate::{GroupRead, differ, is_demoted};
+use vip_core::election::candidate::{Demotion, GroupRead, differ, is_demoted};
 use vip_core::election::lock::LockState;
 use vip_core::election::session::SessionId;
 use vip_core::election::voters::Voters;
@@ -116,9 +116,12 @@ pub fn build_view(
         hides_failing_check: of_store.hides_failing_check,
         ..VerdictFacts::of(data.daemon.as_ref())
     });
-    if verdict.reasons.iter().any(is_stopped_vip_manager) {
-        view.without_vip_manager = without_vip_manager(&view, &data.entries);
-    }
+    let has_reports = verdict.reasons.iter().any(is_stopped_vip_manager);
+    view.without_vip_manager = without_vip_manager(&view, &data.entries, has_reports);
+    view.leader_vip = view.leader.as_ref().and_then(|leader| {
+        let report = HostReport::stored(&data.entries, leader)?.companion?;
+        report.conflicting_vip.or(report.vip)
+    });
     set_verdict(&mut view, verdict);
     view
 }
@@ -127,14 +130,17 @@ fn is_stopped_vip_manager(reason: &Reason) -> bool {
     reason.is(Kind::NoVipManager)
 }
 
-/// Returns the standbys whose running daemon reports that vip-manager is stopped.
-fn without_vip_manager(view: &GroupView, entries: &GroupRead) -> Vec<String> {
+/// Returns the standbys whose vip-manager is stopped, according to their priority or, if
+/// `has_reports` is set, to the report of their running daemon.
+fn without_vip_manager(view: &GroupView, entries: &GroupRead, has_reports: bool) -> Vec<String> {
     let standbys = entries.candidates.iter().filter(|candidate| {
-        view.leader.as_ref() != Some(&candidate.value)
+        let is_reported = has_reports
             && HostReport::stored(entries, &candidate.value).is_some_and(|report| {
                 report.session == candidate.session.as_str()
                     && report.reasons.iter().any(is_stopped_vip_manager)
-            })
+            });
+        view.leader.as_ref() != Some(&candidate.value)
+            && (is_reported || Demotion::of(candidate.priority).lacks_vip_manager)
     });
     standbys.map(|standby| standby.value.clone()).collect()
 }

@@ -74,6 +74,10 @@ pub struct GroupView {
     /// add the VIP.
     #[serde(skip)]
     pub without_vip_manager: Vec<String>,
+    /// The IP that the leader's vip-manager must remove before a handover, if the leader has
+    /// reported one.
+    #[serde(skip)]
+    pub leader_vip: Option<IpAddr>,
     /// Error messages for the data that could not be read.
     pub unseen: Vec<String>,
     /// The report of this host's daemon, if one runs.

@@ -1,6 +1,8 @@
 //! Driver: tracks which host takes over a group after its leader steps down. Checking the lock is
 //! not enough, because the lock can also be handed to a host that has just died.
 
+use std::net::IpAddr;
+
 use tokio::time::Instant;
 use vip_core::election::lock::{LockState, VACANT};
 use vip_core::election::session::SessionId;
@@ -18,6 +20,8 @@ pub(crate) struct Succession {
     pub(crate) group: String,
     /// The name of the old leader.
     pub(crate) from: String,
+    /// See [`GroupView::leader_vip`].
+    pub(super) leader_vip: Option<IpAddr>,
     /// The session with which the old leader holds the lock.
     pub(super) session: Option<SessionId>,
     /// The requested new leader; `None` for the best candidate.
@@ -106,6 +110,7 @@ impl Succession {
         Self {
             group: view.group.clone(),
             from: view.leader.clone().unwrap_or_default(),
+            leader_vip: view.leader_vip,
             session: view.session.clone(),
             to: to.map(str::to_owned),
             successor: Successor::NoHost,

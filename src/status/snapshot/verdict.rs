@@ -352,6 +352,10 @@ impl Snapshot {
             network,
             removed: lock(&self.others).removed().to_vec(),
             waits_for_new_addresses: self.waits_for_new_addresses,
+            companion: checks
+                .companions
+                .get(&report.group)
+                .map(|found| found.report.clone()),
         });
         report
     }

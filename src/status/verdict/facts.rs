@@ -12,6 +12,7 @@ use vip_core::follow::Seen;
 use vip_store::servers::{Server, Servers, StoreHealth};
 use vip_store::urls::cut_urls;
 
+use super::companion::CompanionReport;
 use super::drift::Settings;
 use super::links::Links;
 use super::network::NetworkReport;
@@ -155,6 +156,9 @@ pub struct HostReport {
     /// without one of its VIPs.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) waits_for_new_addresses: bool,
+    /// `None` if the host manages the VIP itself.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) companion: Option<CompanionReport>,
 }
 
 pub(super) type Reports<'a> = BTreeMap<&'a str, HostReport>;

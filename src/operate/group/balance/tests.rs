@@ -53,6 +53,7 @@ fn rebalance_never_moves_vip_to_an_unhealthy_or_lower_priority_host() {
         host_drains: Arc::default(),
         lacks_health_check: false,
         without_vip_manager: vec!["web7".to_owned()],
+        leader_vip: None,
     };
     let placed = placement(&view).unwrap();
     assert_eq!(placed.leader, "web1");

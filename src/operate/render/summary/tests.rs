@@ -52,6 +52,7 @@ fn group(number: usize) -> GroupView {
         host_drains: Arc::default(),
         lacks_health_check: false,
         without_vip_manager: Vec::new(),
+        leader_vip: None,
     }
 }
 
