@@ -198,12 +198,11 @@ fn drain(command: clap::Command) -> clap::Command {
     command
         .about("Keep the VIP off a host until you run resume, even across reboots")
         .before_help(
-            "A leader hands over first. If no other host can lead, no host has the VIP afterwards.\n\
-             The command asks for confirmation if no other host can lead, or none passes its health check.\n\
-             In a script it warns and continues, unless you add --unless-last.",
+            "A leader hands over first. The command refuses to take the VIP down, or to move it from a healthy\n\
+             host to an unhealthy one. On a terminal, it asks instead.",
         )
         .arg(host("The host to drain [default: this host]"))
-        .arg(switch("force", "Do not ask for confirmation"))
+        .arg(switch("force", "Drain even if no other healthy host can lead"))
         .arg(switch("unless-last", "Refuse if no other healthy host can lead, or if the store's quorum needs this machine")
             .conflicts_with("force"))
         .args(target())

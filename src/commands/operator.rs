@@ -94,8 +94,8 @@ fn add_stopped(all: &mut Vec<Settings>, cli: &Cli) -> bool {
 
 /// Runs a command for each of several daemons on this host.
 ///
-/// A drain may need the operator's confirmation, or be refused because of `--unless-last`. That is
-/// settled for all daemons first, so that a refusal does not leave the host partly drained.
+/// A drain may need the operator's confirmation, or be refused. That is settled for all daemons
+/// first, so that a refusal does not leave the host partly drained.
 fn execute_for_several(
     all: &[Settings],
     command: &OperatorCommand,
@@ -110,7 +110,7 @@ fn execute_for_several(
             false => target,
         };
         if let (OperatorCommand::Drain(host), Ok(target)) = (command, &target)
-            && matches!(consent, Consent::Refused | Consent::Prompt)
+            && consent != Consent::Given
         {
             let who = who(host_name);
             let command_context = context(settings, consent, &who);
@@ -123,13 +123,15 @@ fn execute_for_several(
                 Ok(agreed) => consent = agreed,
                 Err(error)
                     if consent == Consent::Refused
-                        || matches!(error, operate::Error::Declined(_)) =>
+                        || matches!(
+                            error,
+                            operate::Error::Declined(_) | operate::Error::Refused(_)
+                        ) =>
                 {
                     return Err(error).context(NOTHING_DRAINED);
                 }
                 // The check failed for this daemon, but the others must still be drained. The whole
-                // drain is abandoned only with `--unless-last`, or if the operator declines at the
-                // prompt.
+                // drain is abandoned only with `--unless-last`, or if it was refused or declined.
                 Err(_) => {}
             }
         }
@@ -187,7 +189,7 @@ fn consent(cli: &Cli) -> Consent {
         _ if cli.force => Consent::Given,
         _ if cli.unless_last => Consent::Refused,
         true => Consent::Prompt,
-        false => Consent::Assumed,
+        false => Consent::NoTerminal,
     }
 }
 

@@ -7,7 +7,7 @@ use std::io::{self, BufRead};
 use vip_store::admin::Admin;
 use vip_store::text::shell_word;
 
-use super::group::view::{GroupView, groups_where};
+use super::group::view::GroupView;
 use super::pick::listed;
 use super::wait::READY_TIMEOUT;
 use super::{Error, MAX_LISTED_GROUPS, Operator, refuse, text, warn, write};
@@ -18,9 +18,8 @@ use super::{Error, MAX_LISTED_GROUPS, Operator, refuse, text, warn, write};
 pub enum Consent {
     /// The operator passed `--force`.
     Given,
-    /// There is no terminal, as in a script. The command proceeds, because a host that is about to
-    /// shut down must be drained anyway.
-    Assumed,
+    /// There is no terminal, as in a script. A risky drain fails, unless the VIP is already down.
+    NoTerminal,
     /// The command runs on a terminal, and prompts the operator.
     Prompt,
     /// The operator passed `--unless-last`, so the command fails instead.
@@ -42,13 +41,8 @@ impl<S: Admin> Operator<'_, S> {
             // Count the groups that are worth waiting for: those that the drain would now leave
             // with no leader, or with only unhealthy standbys. Such a drain may be refused, and a
             // short wait may avoid that.
-            //
-            // A script (`Consent::Assumed`) is only warned, never refused. It waits only for the
-            // groups that would have no leader.
-            let may_refuse = self.context.consent != Consent::Assumed;
             let is_open = |view: &&GroupView| {
-                refuse::leaves_no_leader(view, host)
-                    || may_refuse && refuse::leaves_only_failing(view, host)
+                refuse::leaves_no_leader(view, host) || refuse::leaves_only_failing(view, host)
             };
             views.iter().filter(|view| waits && is_open(view)).count()
         };
@@ -58,7 +52,7 @@ impl<S: Admin> Operator<'_, S> {
     }
 
     /// Returns the hosts that are expected to take over from `host` when it is drained. The list is
-    /// empty if the drain goes ahead even without a successor, as with `--force` or in a script.
+    /// empty if the drain goes ahead even without a successor, as with `--force`.
     ///
     /// The store accepts the drain only if none of these hosts has been drained meanwhile.
     /// Otherwise, hosts A and B could be drained at the same time, each on the assumption that the
@@ -72,8 +66,10 @@ impl<S: Admin> Operator<'_, S> {
             .iter()
             .filter_map(|view| refuse::expected_successor(view, host));
         match self.context.consent {
-            Consent::Given | Consent::Assumed => Vec::new(),
-            Consent::Prompt | Consent::Refused => Vec::from_iter(BTreeSet::from_iter(hosts)),
+            Consent::Given => Vec::new(),
+            Consent::NoTerminal | Consent::Prompt | Consent::Refused => {
+                Vec::from_iter(BTreeSet::from_iter(hosts))
+            }
         }
     }
 
@@ -81,6 +77,20 @@ impl<S: Admin> Operator<'_, S> {
     /// hosts, or with a leader whose vip-manager is stopped. If so, warns, prompts or fails,
     /// depending on the `Consent`.
     pub(super) fn confirm_drain(&self, host: &str, views: &[GroupView]) -> Result<(), Error> {
+        let consent = self.context.consent;
+        let needs_no_consent =
+            |view: &&GroupView| consent == Consent::NoTerminal && refuse::is_down(view);
+        let (down, others): (Vec<_>, Vec<_>) = views.iter().partition(needs_no_consent);
+        self.confirm_risks(host, &others, consent)?;
+        self.confirm_risks(host, &down, Consent::Given)
+    }
+
+    fn confirm_risks(
+        &self,
+        host: &str,
+        views: &[&GroupView],
+        consent: Consent,
+    ) -> Result<(), Error> {
         let resume = format!("vip-elector resume {}", shell_word(host));
         if let Some((groups, why)) = affected(views, |view| refuse::leaves_no_leader(view, host)) {
             let loss = format!("{groups}: no other host can become the leader{why}");
@@ -88,7 +98,7 @@ impl<S: Admin> Operator<'_, S> {
                 "{host} is the last host that can lead. After this drain NO HOST HAS THE VIP until you run `{resume}`"
             );
             let advice = "wait until `vip-elector status` shows another host as standby";
-            self.confirm_risk(host, &loss, &warning, advice)?;
+            self.confirm_risk(host, consent, &loss, &warning, advice)?;
         }
         if let Some((groups, why)) = affected(views, |view| refuse::leaves_only_failing(view, host))
         {
@@ -98,11 +108,18 @@ impl<S: Admin> Operator<'_, S> {
             let warning = format!(
                 "only hosts that fail their health check can lead after this drain. To undo it: {resume}"
             );
-            self.confirm_risk(host, &risk, &warning, "fix the service on another host")?;
+            self.confirm_risk(
+                host,
+                consent,
+                &risk,
+                &warning,
+                "fix the service on another host",
+            )?;
         }
-        let is_at_risk = |view: &&GroupView| refuse::may_reach_stopped_vip_manager(view, host);
-        if let Some(view) = views.iter().find(is_at_risk) {
-            let (group, stopped) = (&view.group, view.without_vip_manager.join(", "));
+        let stopped =
+            |view: &GroupView| refuse::successors_without_vip_manager(view, host).join(", ");
+        if let Some(view) = views.iter().find(|view| !stopped(view).is_empty()) {
+            let (group, stopped) = (&view.group, stopped(view));
             let risk = format!(
                 "{group}: vip-manager is stopped on {stopped}, so no host may have the VIP after this drain"
             );
@@ -110,7 +127,7 @@ impl<S: Admin> Operator<'_, S> {
                 "a host whose vip-manager is stopped may lead after this drain. To undo it: {resume}"
             );
             let advice = format!("start vip-manager on {stopped}");
-            self.confirm_risk(host, &risk, &warning, &advice)?;
+            self.confirm_risk(host, consent, &risk, &warning, &advice)?;
         }
         Ok(())
     }
@@ -132,7 +149,7 @@ impl<S: Admin> Operator<'_, S> {
             let is_at_risk = |view| {
                 refuse::leaves_no_leader(view, host)
                     || refuse::leaves_only_failing(view, host)
-                    || refuse::may_reach_stopped_vip_manager(view, host)
+                    || !refuse::successors_without_vip_manager(view, host).is_empty()
             };
             if views.iter().any(is_at_risk) {
                 consent = Consent::Given;
@@ -146,24 +163,30 @@ impl<S: Admin> Operator<'_, S> {
     fn confirm_risk(
         &self,
         host: &str,
+        consent: Consent,
         risk: &str,
         warning: &str,
         advice: &str,
     ) -> Result<(), Error> {
         let refused = format!("{host} was not drained");
-        if self.context.consent == Consent::Refused {
-            return Err(Error::Refused(format!(
-                "{risk}; {refused}: {advice}, or omit --unless-last to drain {host} anyway"
-            )));
+        let refusal = |how| {
+            Error::Refused(format!(
+                "{risk}; {refused}: {advice}, or {how} to drain {host} anyway"
+            ))
+        };
+        match consent {
+            Consent::Refused => Err(refusal("replace --unless-last with --force")),
+            Consent::NoTerminal => Err(refusal("add --force")),
+            Consent::Prompt => {
+                self.print_line(risk);
+                confirm(&format!("drain {host} anyway?"), refused)
+            }
+            Consent::Given => {
+                self.print_line(risk);
+                warn(&format!("WARNING: {warning}"));
+                Ok(())
+            }
         }
-        self.print_line(risk);
-        if self.context.consent == Consent::Prompt {
-            return confirm(&format!("drain {host} anyway?"), refused);
-        }
-        warn(&format!(
-            "WARNING: {warning}. Use --unless-last to refuse such a drain"
-        ));
-        Ok(())
     }
 
     /// Asks the operator to confirm a switchover of several groups. Used when the command names
@@ -184,11 +207,12 @@ impl<S: Admin> Operator<'_, S> {
 /// `names` lists the groups for a message. If exactly one group matches, `why` names its unfit or
 /// unhealthy hosts with their reasons. Otherwise `why` is empty.
 fn affected(
-    views: &[GroupView],
-    is_at_risk: impl Fn(&&GroupView) -> bool,
+    views: &[&GroupView],
+    is_at_risk: impl Fn(&GroupView) -> bool,
 ) -> Option<(String, String)> {
-    let groups = groups_where(views, &is_at_risk);
-    let first = views.iter().find(is_at_risk)?;
+    let at_risk = Vec::from_iter(views.iter().filter(|view| is_at_risk(view)));
+    let groups = Vec::from_iter(at_risk.iter().map(|view| view.group.as_str()));
+    let first = at_risk.first()?;
     let why = (groups.len() == 1).then(|| refuse::describe_unfit_hosts(first));
     Some((listed(&groups, MAX_LISTED_GROUPS), why.unwrap_or_default()))
 }

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 
+use vip_core::election::candidate::rank;
 use vip_store::entries::{drain_key, host_drain_key};
 use vip_store::text::shell_word;
 
@@ -10,7 +11,7 @@ use super::group::build_view::DOWN;
 use super::group::remarks::NOT_IN_GROUP;
 use super::group::view::{GroupView, HostRole, HostView, Lock};
 use super::render::reasons::without_numbers;
-use crate::status::verdict::Kind;
+use crate::status::verdict::{Kind, State};
 use crate::status::why::cannot_lead;
 use crate::wording;
 
@@ -68,9 +69,8 @@ pub(super) fn switchover(
         let what = format!("{group} would be left without a leader: ");
         return quoting(what, copy.to_string());
     }
-    // Without a named target, the leader may choose any standby.
-    let mut stopped = view.without_vip_manager.iter();
-    if let Some(host) = stopped.find(|host| to.is_none_or(|to| to == *host)) {
+    let targets = to.map_or_else(|| successors(view, leader), |to| vec![to]);
+    if let Some(host) = without_vip_manager(view, targets).first() {
         return refuse(format!(
             "vip-manager is stopped on {host}, so that host would not add the VIP; start vip-manager there, or name another host as the new leader"
         ));
@@ -191,21 +191,53 @@ pub(super) fn leaves_only_failing(view: &GroupView, host: &str) -> bool {
     let is_needed =
         view.leader.as_deref() == Some(host) || healthy_hosts(view).any(|other| other == host);
     is_needed
-        && healthy_hosts(view).all(|other| other == host)
-        && expected_successor(view, host).is_some()
+        && expected_successor(view, host)
+            .is_some_and(|next| healthy_hosts(view).all(|other| other != next))
 }
 
-/// Returns whether a drain of this host may hand the lock to a standby whose vip-manager is stopped.
-pub(super) fn may_reach_stopped_vip_manager(view: &GroupView, host: &str) -> bool {
-    view.leader.as_deref() == Some(host) && !view.without_vip_manager.is_empty()
+/// Returns the standbys with a stopped vip-manager that may get the lock if `host` is drained.
+pub(super) fn successors_without_vip_manager<'a>(view: &'a GroupView, host: &str) -> Vec<&'a str> {
+    match view.leader.as_deref() == Some(host) {
+        true => without_vip_manager(view, successors(view, host)),
+        false => Vec::new(),
+    }
 }
 
-/// Returns another host that can lead the group once `host` is drained. Healthy hosts are
-/// preferred.
+/// Returns whether no host serves the group's VIP, so that a drain cannot take the VIP down. A
+/// split brain does not count, although its verdict is `Down` too.
+pub(super) fn is_down(view: &GroupView) -> bool {
+    let mut reasons = view.verdict.reasons.iter();
+    view.leader.is_none()
+        || reasons.any(|reason| {
+            reason.state == State::Down && !reason.is_any(&[Kind::TwoHolders, Kind::StrayVip])
+        })
+}
+
+/// Returns a host that is expected to lead the group once `host` is drained.
 pub(super) fn expected_successor<'a>(view: &'a GroupView, host: &str) -> Option<&'a str> {
-    healthy_hosts(view)
-        .chain(eligible_hosts(view))
-        .find(|other| *other != host)
+    successors(view, host).first().copied()
+}
+
+/// Returns the hosts that may lead the group instead of `host`: the leader if that is another host,
+/// or else the standbys that share the best rank.
+fn successors<'a>(view: &'a GroupView, host: &str) -> Vec<&'a str> {
+    let order = |name: &str| {
+        let priority = view.host(name).and_then(|host| host.priority);
+        (view.leader.as_deref() == Some(name), priority.map(rank))
+    };
+    let mut others = Vec::from_iter(eligible_hosts(view).filter(|other| *other != host));
+    let best = others.iter().map(|other| order(other)).max();
+    others.retain(|other| Some(order(other)) == best);
+    others
+}
+
+fn without_vip_manager<'a>(view: &GroupView, mut hosts: Vec<&'a str>) -> Vec<&'a str> {
+    hosts.retain(|host| {
+        view.without_vip_manager
+            .iter()
+            .any(|stopped| stopped == host)
+    });
+    hosts
 }
 
 /// Returns the undrained hosts that are either the leader or healthy enough to be a switchover

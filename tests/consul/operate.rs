@@ -271,9 +271,10 @@ async fn a_group_is_operated_from_elsewhere() {
     assert_eq!(place.get(&format!("kv/{KEY}/drain/host2")), "");
     assert!(done(&run(&["resume", "host2"])).contains("is not drained"));
 
-    // A drained leader releases the lock even if there is no other host.
+    // With `--force`, a drained leader releases the lock even if there is no other host.
     refused(&two.output(&["drain", "--unless-last"]), "was not drained");
-    let printed = done(&two.output(&["drain"]));
+    refused(&two.output(&["drain"]), "add --force");
+    let printed = done(&two.output(&["drain", "--force"]));
     assert!(
         printed.contains("no other host can become the leader"),
         "{printed}"
@@ -358,7 +359,7 @@ async fn without_the_right_it_is_named() {
     assert!(shown.contains("host1 leads"), "{shown}");
     assert!(shown.contains("incomplete report:"), "{shown}");
     let right = r#"the token needs key_prefix "service/op/leader/" { policy = "write" }"#;
-    refused(&reader.output(&["drain", "host1"]), right);
+    refused(&reader.output(&["drain", "host1", "--force"]), right);
     assert_eq!(place.get(&format!("kv/{KEY}/drain/host1")), "");
     daemon.stop();
 }

@@ -146,31 +146,28 @@ fn group_whose_key_consul_refuses_is_named_and_does_not_stop_commands_for_other_
     );
 }
 
-/// Scripts and SSH commands have no terminal for a confirmation prompt, so they use `--unless-last`
-/// instead.
+/// Asserts that draining web1 without a terminal is refused because of `risk`, unless forced.
+fn assert_drain_needs_force(consul: &Consul, config_dir: &std::path::Path, risk: &str) {
+    for words in [&["drain", "web1", "--unless-last"][..], &["drain", "web1"]] {
+        let (status, text) = code_and_output(&consul.run(config_dir, words));
+        assert_eq!(status, Some(1), "{text}");
+        assert!(text.contains(risk) && text.contains("--force"), "{text}");
+        assert_eq!(consul.changes(), [""; 0]);
+    }
+    // The mock Consul records the write but rejects it.
+    let (_, text) = code_and_output(&consul.run(config_dir, &["drain", "web1", "--force"]));
+    assert!(text.contains(risk), "{text}");
+    assert_ne!(consul.changes(), [""; 0], "{text}");
+}
+
 #[test]
-fn unless_last_flag_refuses_to_drain_the_last_host() {
+fn last_host_is_drained_only_with_force() {
     for groups in [&["vip/a"][..], &["vip/a", "vip/b"]] {
         let config_dir = config_dir(groups.iter().copied());
         let alone = |content: Content, name: &&str| content.group(name, &["web1"]);
         let consul = Consul::with(groups.iter().fold(Content::default(), alone));
-        let (status, text) =
-            code_and_output(&consul.run(config_dir.path(), &["drain", "web1", "--unless-last"]));
-        assert_eq!(status, Some(1), "{text}");
-        assert!(
-            text.contains("no other host can become the leader"),
-            "{text}"
-        );
-        assert_eq!(consul.changes(), [""; 0]);
-
-        // Without the flag the drain is attempted. The mock Consul records the write but rejects
-        // it.
-        let (_, text) = code_and_output(&consul.run(config_dir.path(), &["drain", "web1"]));
-        assert!(
-            text.contains("no other host can become the leader"),
-            "{text}"
-        );
-        assert_ne!(consul.changes(), [""; 0], "{text}");
+        let risk = "no other host can become the leader";
+        assert_drain_needs_force(&consul, config_dir.path(), risk);
 
         let together = |content: Content, name: &&str| content.group(name, &["web1", "web2"]);
         let consul = Consul::with(groups.iter().fold(Content::default(), together));
@@ -181,20 +178,12 @@ fn unless_last_flag_refuses_to_drain_the_last_host() {
 }
 
 #[test]
-fn guarded_drain_is_refused_if_the_only_other_host_is_unhealthy() {
+fn drain_needs_force_if_the_only_other_host_is_unhealthy() {
     for groups in [&["vip/a"][..], &["vip/a", "vip/b"]] {
         let config_dir = config_dir(groups.iter().copied());
         let pair = |content: Content, name: &&str| content.group(name, &["web1", "failing"]);
         let consul = Consul::with(groups.iter().fold(Content::default(), pair));
-        let (status, text) =
-            code_and_output(&consul.run(config_dir.path(), &["drain", "web1", "--unless-last"]));
-        assert_eq!(status, Some(1), "{text}");
-        assert!(text.contains("fails its health check"), "{text}");
-        assert_eq!(consul.changes(), [""; 0]);
-
-        let (_, text) = code_and_output(&consul.run(config_dir.path(), &["drain", "web1"]));
-        assert!(text.contains("fails its health check"), "{text}");
-        assert_ne!(consul.changes(), [""; 0], "{text}");
+        assert_drain_needs_force(&consul, config_dir.path(), "fails its health check");
     }
 }
 

@@ -173,7 +173,7 @@ fn drained_at_once(cluster: &Cluster) -> Result<(), Box<dyn Error>> {
         assert_eq!(successes(&["resume"])?, 3);
     }
     until("every host to stand ready", LIMIT, || cluster.ready())?;
-    assert_eq!(successes(&["drain"])?, 3, "no leader is wanted");
+    assert_eq!(successes(&["drain", "--force"])?, 3, "no leader is wanted");
     // web1 runs the only Consul server, so `--unless-last` must fail even though the host is
     // already drained.
     let (is_done, printed) = failover::run(cluster, "web1", &["drain", "--unless-last"])?;

@@ -176,7 +176,7 @@ fn reloads(site: &Site) -> Outcome {
     site.write("/etc/vip-manager.yml", "trigger-key: [\n")?;
     assert!(site.systemctl(&["reload", UNIT]).is_err());
     site.wait_for_status(UNIT, "is not valid YAML")?;
-    site.run(&["vip-elector", "drain"])?;
+    site.run(&["vip-elector", "drain", "--force"])?;
     site.wait_for_address(VIP, false)?;
     site.run(&[
         "vip-elector",

@@ -49,12 +49,7 @@ impl<S: Admin> Operator<'_, S> {
                 .filter(|view| view.leader.as_deref() == Some(host));
             let defect = led.flat_map(|view| &view.verdict.reasons).find(|reason| {
                 reason.state == State::AtRisk
-                    && reason.is_any(&[
-                        Kind::Firewall,
-                        Kind::Hook,
-                        Kind::NoVipManager,
-                        Kind::ByHand,
-                    ])
+                    && reason.is_any(&[Kind::Firewall, Kind::Hook, Kind::ByHand])
             });
             if let Some(defect) = defect {
                 return Err(refusal(defect.to_string()));

@@ -398,7 +398,7 @@ async fn play(
     outage: Outage,
 ) -> (bool, u64, usize) {
     let command_context = CommandContext {
-        consent: Consent::Assumed,
+        consent: Consent::NoTerminal,
         who: "ada@desk",
         has_daemon: false,
     };
@@ -527,7 +527,7 @@ async fn switchover_and_drain_read_the_groups_once_before_writing() {
             inspector: inspector(Daemons::Follow, Outage::Never),
             groups: &config(3).groups,
             context: &CommandContext {
-                consent: Consent::Assumed,
+                consent: Consent::NoTerminal,
                 who: "ada@desk",
                 has_daemon: false,
             },

@@ -136,6 +136,8 @@ impl Content {
             match operation["Verb"].as_str().unwrap_or_default() {
                 "get" => found.extend(self.keys.get(key)),
                 "get-tree" => found.extend(self.below(key)),
+                // A drain first checks that the hosts which take over are not drained.
+                "check-not-exists" if key.contains("/drain/") && !self.keys.contains_key(key) => {}
                 _ => return Err(key.to_owned()),
             }
         }

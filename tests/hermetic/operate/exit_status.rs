@@ -68,13 +68,21 @@ fn planned_moves_do_not_silently_choose_a_standby_whose_vip_manager_is_stopped()
         "what": "vip-manager is stopped", "remedy": "start vip-manager"});
     // The host and the session of the report, the command, whether the command warns, and whether
     // it writes to the store.
-    let cases: [(_, _, &[&str], _, _); 7] = [
+    let cases: [(_, _, &[&str], _, _); 9] = [
         ("web2", "of-web2", &["switchover", "web2"], true, false),
         ("web2", "of-web2", &["switchover"], true, false),
         ("web2", "of-web2", &["switchover", "web3"], false, true),
         ("web2", "ended", &["switchover", "web2"], false, true),
         ("web1", "of-web1", &["switchover"], false, true),
-        ("web2", "of-web2", &["drain", "web1"], true, true),
+        ("web2", "of-web2", &["drain", "web1"], true, false),
+        ("web2", "of-web2", &["drain", "web1", "--force"], true, true),
+        (
+            "web1",
+            "of-web1",
+            &["drain", "web1", "--unless-last"],
+            false,
+            true,
+        ),
         ("web2", "of-web2", &["drain", "web3"], false, true),
     ];
     for (host, session, words, warns, writes) in cases {
@@ -85,5 +93,18 @@ fn planned_moves_do_not_silently_choose_a_standby_whose_vip_manager_is_stopped()
         let has_warned = text.contains("vip-manager is stopped on");
         let outcome = (has_warned, !consul.changes().is_empty());
         assert_eq!(outcome, (warns, writes), "{words:?}: {text}");
+    }
+}
+
+#[test]
+fn script_may_drain_the_last_host_only_if_the_vip_is_already_down() {
+    for (code, is_drained) in [("no-address", true), ("two-holders", false)] {
+        let reason = json!({"state": "down", "code": code, "what": "a fault", "remedy": "fix it"});
+        let report = json!({"session": "of-web1", "leads": true, "reasons": [reason]});
+        let content = Content::default().group("vip/a", &["web1"]);
+        let consul = Consul::with(content.key("vip/a/reports/web1", &report.to_string()));
+        let (_, text) =
+            code_and_output(&consul.run(config_dir(["vip/a"]).path(), &["drain", "web1"]));
+        assert_eq!(!consul.changes().is_empty(), is_drained, "{text}");
     }
 }

@@ -177,8 +177,10 @@ fn refused_drain_changes_no_group_of_any_daemon() {
         if !is_root(directory) {
             return;
         }
-        let (_, text) = run(directory, &["drain", "--unless-last"]);
-        assert_eq!(written(&consul, "/drain/").is_empty(), is_refused, "{text}");
+        for words in [&["drain", "--unless-last"][..], &["drain"]] {
+            let (_, text) = run(directory, words);
+            assert_eq!(written(&consul, "/drain/").is_empty(), is_refused, "{text}");
+        }
 
         // Declining the prompt on a terminal has the same effect.
         let terminal = nix::pty::openpty(None, None).unwrap();

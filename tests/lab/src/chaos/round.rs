@@ -316,7 +316,7 @@ fn act(cluster: &mut Cluster, deed: FaultAction, host: &str, leader: &str) -> Re
         FaultAction::Elect => cluster.switch_over(host),
         FaultAction::ElectNobody => cluster.switch_over("nobody"),
         FaultAction::SwitchOver => cluster.run_command(host, &["switchover", "--to", host]),
-        FaultAction::Drain => cluster.run_command(host, &["drain", host]),
+        FaultAction::Drain => cluster.run_command(host, &["drain", host, "--force"]),
         FaultAction::Resume => cluster.run_command(host, &["resume", host]),
         FaultAction::DeleteCandidate => cluster.delete_candidate(host),
         FaultAction::Maintain => cluster.begin_maintenance(host),
