@@ -53,17 +53,11 @@ impl<S: Admin> Operator<'_, S> {
     /// Removes the status records that the daemon of `host` has left in the store, as it does if
     /// its Consul agent has no token. Returns whether one of them showed the daemon as alive.
     ///
-    /// Such a record is left over if the host has no session and gives no reason for that, as a
-    /// running daemon would. Failures are ignored, because an operator's token need not allow the
-    /// removal.
+    /// Such a record is left over if the daemon [seems stopped](seems_stopped), and the record gives
+    /// no reason why the host has no session, as a running daemon would. Failures are ignored,
+    /// because an operator's token need not allow the removal.
     async fn remove_leftover_records(&self, host: &str, views: &[GroupView]) -> bool {
-        let has_no_session = |view: &&GroupView| {
-            matches!(
-                role(view, host),
-                None | Some(HostRole::Absent | HostRole::Missing)
-            )
-        };
-        let groups = groups_where(views, has_no_session);
+        let groups = groups_where(views, |view| seems_stopped(view, host));
         let records = self.store().list_daemons(REQUEST_TIMEOUT).await;
         let mut was_alive = false;
         for record in records.unwrap_or_default() {
@@ -77,6 +71,31 @@ impl<S: Admin> Operator<'_, S> {
     }
 }
 
+/// Returns whether `host` has no session, and does not reply to the leader's heartbeats either. A
+/// daemon that is only cut off from the store loses its session, but stays a voter.
+fn seems_stopped(view: &GroupView, host: &str) -> bool {
+    let has_no_session = matches!(
+        role(view, host),
+        None | Some(HostRole::Absent | HostRole::Missing)
+    );
+    has_no_session && !view.voters.iter().any(|voter| voter == host)
+}
+
 fn role(view: &GroupView, host: &str) -> Option<HostRole> {
     view.host(host).map(|shown| shown.role)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn host_without_session_is_running_while_it_is_a_voter() {
+        let view = GroupView {
+            voters: vec!["b".into()],
+            ..GroupView::default()
+        };
+        assert!(!seems_stopped(&view, "b"));
+        assert!(seems_stopped(&view, "c"));
+    }
 }
