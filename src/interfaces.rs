@@ -128,6 +128,12 @@ pub(crate) fn only_dead_link() -> Option<String> {
     })?
 }
 
+/// Returns whether `address` is in the network of an interface that has a carrier. Returns `false`
+/// if the interfaces cannot be read.
+pub(crate) fn has_link_to(address: IpAddr) -> bool {
+    read_cached(|tables| tables.has_link_to(address)).unwrap_or_default()
+}
+
 pub(crate) fn ip(one: &InterfaceAddress) -> Option<IpAddr> {
     let own = one.address.as_ref()?;
     let v4 = own.as_sockaddr_in().map(|own| own.ip().into());

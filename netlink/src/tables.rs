@@ -91,6 +91,13 @@ impl Tables {
         candidates.peek().is_some() && candidates.all(|link| !link.carrier)
     }
 
+    /// Returns whether `address` is in the network of an interface that has a carrier. `lo` and
+    /// dummy interfaces do not count.
+    pub fn has_link_to(&self, address: IpAddr) -> bool {
+        let mut working = (self.links()).filter(|link| link.carrier && link.has_neighbours());
+        working.any(|link| is_covered(address, self.networks(link.index)))
+    }
+
     /// Returns whether the IPv4 VIP `address`, a /32, was added to the interface before all of its
     /// regular IPv4 addresses (those with a shorter prefix). Returns `false` if the interface lacks
     /// the VIP, or has no regular address.

@@ -25,7 +25,7 @@ use super::stray_vips::StrayVips;
 use crate::config::{Group, Hooks};
 use crate::follow::{Cluster, Source};
 use crate::health::GroupChecks;
-use crate::interfaces::{lacks_address, only_dead_link};
+use crate::interfaces::{has_link_to, lacks_address, only_dead_link};
 use crate::peers::own::has_address;
 use crate::private_etcd::{FREE_DISK_SPACE, is_disk_nearly_full};
 use crate::status::registry::StatusRegistry;
@@ -103,6 +103,8 @@ pub(super) async fn of_store(
             (checks.certificates, checks.reasons, checks.unchecked) =
                 (found.certificates, found.reasons, found.unchecked);
             checks.of_servers = found.of_servers;
+            let mut addresses = reach.endpoints.iter().filter_map(|endpoint| endpoint.ip());
+            checks.has_link_to_store = addresses.any(has_link_to);
             checks.servers = Some(health.map_err(|failure| failure.message));
             (checks.server_faults, checks.servers_at) = (faults, Some(at));
         });

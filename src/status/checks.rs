@@ -66,6 +66,9 @@ pub(crate) struct Checks {
     pub(crate) warnings: BTreeMap<String, String>,
     /// One of this host's network interfaces, if none of them has a carrier.
     pub(crate) dead_link: Option<String>,
+    /// Whether an endpoint of the store is in the network of an interface that has a carrier. A dead
+    /// link on a VIP's interface then does not explain an outage of the store.
+    pub(crate) has_link_to_store: bool,
     pub(crate) machine: Option<MachineId>,
     /// The active settings that hosts compare with each other, by group. `of_settings` lists
     /// problems with the active configuration.
@@ -92,7 +95,7 @@ pub(crate) struct Companion {
     /// Whether the VIP may stay on this host while another host leads, because the group evidently
     /// does not use vip-manager.
     pub(crate) may_keep_vip: bool,
-    /// The VIPs in the other candidates' config files, as far as those hosts have reported them.
+    /// The IPs that another candidate might add as the next leader.
     pub(crate) standby_vips: Vec<IpAddr>,
 }
 

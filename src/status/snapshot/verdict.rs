@@ -345,7 +345,8 @@ impl Snapshot {
                         network.answered_by == Answerer::Host
                     }),
             passes_checks: self.passes_checks && report.healthy != Some(true),
-            dead_link: self.dead_link().or_else(|| checks.dead_link.clone()),
+            dead_link: (self.dead_link().filter(|_| !checks.has_link_to_store))
+                .or_else(|| checks.dead_link.clone()),
             longest_pause_ms: u64::try_from(self.pauses.longest().as_millis())
                 .ok()
                 .filter(|ms| *ms > 0),

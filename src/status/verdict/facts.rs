@@ -135,8 +135,8 @@ pub struct HostReport {
     /// happens while it is drained, or cannot read whether it is drained. Not written to the store.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) passes_checks: bool,
-    /// The interface that is down or has no carrier, if it is a VIP's interface or the host has no
-    /// other link. Not written to the store.
+    /// The interface that is down or has no carrier, if the host may need it to reach the store: a
+    /// VIP's interface, or the host's only link. Not written to the store.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) dead_link: Option<String>,
     /// The codes of the problems that have [persisted](super::repair_delay) long enough to advise a
