@@ -194,6 +194,11 @@ fn remedy(what: &ProbeTarget, why: &Explanation) -> String {
                 shell_word(unit)
             )
         }
+        ProbeTarget::Unit(unit) if part.is_some() => format!(
+            "run `systemctl start {0}` and check `systemctl status {0}`; if another program, such \
+             as Patroni, runs the service, replace health-unit with health-port instead",
+            shell_word(unit)
+        ),
         ProbeTarget::Unit(unit) => format!(
             "run `systemctl start {0}` and check `systemctl status {0}`, or correct --{option}",
             shell_word(unit)

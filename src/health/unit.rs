@@ -8,6 +8,7 @@
 mod systemctl;
 pub(crate) mod wrapper;
 
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::Duration;
 use std::{io, mem};
@@ -116,7 +117,7 @@ impl HealthProbe for UnitProbe<'_> {
 pub(super) async fn try_once(name: &str, limit: Duration) -> ProbeResult {
     let mut inspector = Inspector {
         systemctl: Systemctl::on_this_thread(),
-        has_process: false,
+        ..Inspector::default()
     };
     match timeout(limit, inspector.check(name)).await {
         Ok(Ok(result)) => ProbeResult::Answered(result),
@@ -135,6 +136,9 @@ struct Inspector {
     /// Whether the unit has had a process of its own since it last became active. It is then no
     /// wrapper, and each run needs only one query.
     has_process: bool,
+    /// The part of a wrapper that was last seen running. systemd forgets a stopped unit that nothing
+    /// else refers to, and then no longer lists it as a part.
+    last_running: Option<String>,
 }
 
 impl Inspector {
@@ -157,14 +161,20 @@ impl Inspector {
         let unit = self.systemctl.show(name).await?;
         self.has_process = unit.get("SubState") == "running";
         let mut stopped = Vec::new();
-        for name in wrapper::parts(&unit) {
+        let mut parts = BTreeSet::from_iter(wrapper::parts(&unit));
+        parts.extend(self.last_running.clone());
+        for name in parts {
             let part = self.systemctl.show(&name).await?;
             if state_to_result(part.get("ActiveState")).is_ok() || is_alive(part.get("PIDFile")) {
+                self.last_running = Some(name);
                 return Ok(Ok(()));
             }
             stopped.push((name, part));
         }
-        Ok(wrapper::without_running_part(&stopped))
+        Ok(wrapper::without_running_part(
+            &stopped,
+            self.last_running.as_deref(),
+        ))
     }
 }
 

@@ -36,8 +36,14 @@ pub(crate) fn is_in_use(part: &Unit) -> bool {
 }
 
 /// Returns the result of the check of a wrapper, given its `parts` if none of them runs.
-pub(super) fn without_running_part(parts: &[(String, Unit)]) -> Result<(), Explanation> {
-    let Some((name, part)) = parts.iter().find(|(_, part)| is_in_use(part)) else {
+/// `last_running` names the part that an earlier run of the check has last seen running.
+pub(super) fn without_running_part(
+    parts: &[(String, Unit)],
+    last_running: Option<&str>,
+) -> Result<(), Explanation> {
+    let mut used =
+        (parts.iter()).filter(|(name, part)| is_in_use(part) || last_running == Some(name));
+    let Some((name, part)) = used.next() else {
         return Ok(());
     };
     let state = part.get("ActiveState");
@@ -70,9 +76,16 @@ mod tests {
     fn wrapper_fails_only_if_a_part_has_failed_or_was_active() {
         let passes = |state, since| {
             let shown = format!("ActiveState={state}\nActiveEnterTimestampMonotonic={since}");
-            without_running_part(&[("db@1.service".to_owned(), Unit(shown))]).is_ok()
+            without_running_part(&[("db@1.service".to_owned(), Unit(shown))], None).is_ok()
         };
-        assert!(passes("inactive", 0) && without_running_part(&[]).is_ok());
+        assert!(passes("inactive", 0) && without_running_part(&[], None).is_ok());
         assert!(!passes("inactive", 7) && !passes("failed", 0) && !passes("activating", 7));
+    }
+
+    #[test]
+    fn wrapper_fails_if_systemd_has_forgotten_that_its_part_was_active() {
+        let shown = "ActiveState=inactive\nActiveEnterTimestampMonotonic=0";
+        let parts = [("db@1.service".to_owned(), Unit(shown.to_owned()))];
+        assert!(without_running_part(&parts, Some("db@1.service")).is_err());
     }
 }
