@@ -19,7 +19,6 @@ use vip_core::election::pacing::Pacing;
 use vip_core::election::peer::{self, Datagram};
 use vip_core::election::session::SessionId;
 use vip_core::election::time::Timestamp;
-use vip_core::vip::leader_watch::LeaderWatch;
 use vip_netlink::Netlink;
 use vip_store::connection::Connection;
 
@@ -32,7 +31,7 @@ use crate::peers::socket::{Inbox, Listeners, PeerSocket};
 use crate::peers::wire::group_id;
 use crate::peers::{PeerUpdate, Peers, Received, UNKNOWN_LEADER};
 use crate::vip::reach::Reach;
-use crate::vip::reachability_monitor::{Finding, ReachabilityMonitor, WatchedGroup};
+use crate::vip::reachability_monitor::{Finding, ReachabilityMonitor, WatchedGroup, WatchedLeader};
 use crate::vip::shared_kernel::SharedKernel;
 use crate::wording;
 
@@ -399,7 +398,7 @@ impl GroupPeers {
 
     /// Returns the results of this host's probes of the leader's VIPs, or `None` if it sends no
     /// such probes.
-    pub(super) fn leader_watch(&self) -> Option<Arc<Mutex<LeaderWatch>>> {
+    pub(super) fn leader_watch(&self) -> Option<WatchedLeader> {
         self.answers.as_ref().map(WatchedGroup::leader_watch)
     }
 

@@ -20,7 +20,7 @@ use vip_core::election::machine::new_addresses::{
 use vip_core::election::machine::{Event, VipManagerState};
 use vip_core::election::session::SessionId;
 use vip_core::election::status::Occupant;
-use vip_core::vip::leader_watch::{Answerer, LeaderReport, LeaderWatch};
+use vip_core::vip::leader_watch::{Answerer, LeaderReport};
 use vip_core::vip::other_machines::OtherMachines;
 
 use crate::config::Group;
@@ -32,6 +32,7 @@ use crate::status::snapshot::Snapshot;
 use crate::vip::duplicates::DuplicateWatch;
 use crate::vip::probe::Prober;
 use crate::vip::probing::ProbeSender;
+use crate::vip::reachability_monitor::WatchedLeader;
 
 pub(super) struct GroupProbes {
     pub(super) prober: Arc<Prober>,
@@ -47,7 +48,7 @@ pub(super) struct GroupProbes {
     /// replied to a probe. The map is not updated while there is no leader, unless it is empty.
     pub(super) host_macs: Arc<Mutex<BTreeMap<[u8; 6], ReplySource>>>,
     /// The results of probing the leader's VIPs. `None` if this host sends no such probes.
-    pub(super) answers: Option<Arc<Mutex<LeaderWatch>>>,
+    pub(super) answers: Option<WatchedLeader>,
 }
 
 impl GroupProbes {
@@ -237,7 +238,7 @@ impl Probes for GroupProbes {
             // A standby briefly does not know the leader whenever it rereads the lock. The probes
             // then still target the previous leader, so keep what that leader has reported, such as
             // its MAC addresses.
-            if lock(answers).leader().map(SessionId::as_str) != Some(UNKNOWN_LEADER) {
+            if lock(&answers.watch).leader().map(SessionId::as_str) != Some(UNKNOWN_LEADER) {
                 return;
             }
             // While the store names no leader, any host may have the VIP.
@@ -268,6 +269,7 @@ impl Probes for GroupProbes {
         if standbys.any(|standby| standby.answered_by == Answerer::Host) {
             report.reaches_neighbour.get_or_insert(true);
         }
-        lock(answers).record_report(report);
+        *lock(&answers.address) = leader.and_then(|leader| leader.address);
+        lock(&answers.watch).record_report(report);
     }
 }

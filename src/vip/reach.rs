@@ -120,17 +120,45 @@ impl Reach {
         found
     }
 
-    async fn find_out(
+    /// Returns whether this host is evidently in the part of an interface's network where the VIP
+    /// is needed. The reply of just any machine does not show that: the machine may be cut off
+    /// together with this host, behind a switch that has lost its uplink.
+    ///
+    /// If the interface has a gateway, the gateway must reply. Otherwise both the leader's host, at
+    /// its own IP `leader`, and a third machine must reply. The IPs in `vips` are never probed.
+    pub(crate) async fn is_in_main_network(
         &self,
         interface: &str,
         leader: Option<IpAddr>,
         vips: &BTreeSet<IpAddr>,
         within: Duration,
-    ) -> Option<Neighbours> {
-        let link = self.netlink.link(interface).await.ok()??;
-        let gateways = self.netlink.gateways(&link).await;
-        let mut others = gateways.clone();
-        for neighbour in self.netlink.neighbours(&link).await.ok()? {
+    ) -> bool {
+        let reply = async {
+            let link = self.netlink.link(interface).await.ok()??;
+            let mut gateways = self.netlink.gateways(&link).await;
+            gateways.retain(|one| !vips.contains(one) && Some(*one) != leader);
+            if !gateways.is_empty() {
+                return self.any_answers(&link, gateways, None, vips, within).await;
+            }
+            let of_leader = self.answer_of_leader(&link, leader?, vips, within).await?;
+            let (others, _) = self.third_machines(&link, &[], leader, vips).await?;
+            self.any_answers(&link, others, Some(of_leader.mac), vips, within)
+                .await
+        };
+        reply.await.is_some()
+    }
+
+    /// Returns the IPs to probe, which are neither `leader` nor in `vips`, and what it means if none
+    /// of them replies. Returns `None` if the kernel's tables cannot be read.
+    async fn third_machines(
+        &self,
+        link: &Link,
+        gateways: &[IpAddr],
+        leader: Option<IpAddr>,
+        vips: &BTreeSet<IpAddr>,
+    ) -> Option<(Vec<IpAddr>, Neighbours)> {
+        let mut others = gateways.to_vec();
+        for neighbour in self.netlink.neighbours(link).await.ok()? {
             if !others.contains(&neighbour) {
                 others.push(neighbour);
             }
@@ -146,14 +174,27 @@ impl Reach {
         // An idle standby's neighbour table is empty, so also probe machines overheard in ARP
         // traffic. Use only those in our subnets: if our switch port is in the wrong VLAN, that
         // VLAN's machines would reply and hide the fault.
-        let mut overheard = self.prober.overheard(&link);
+        let mut overheard = self.prober.overheard(link);
         overheard.retain(|one| one.is_ipv4() && is_third(one) && !others.contains(one));
         let keep_near =
             |tables: &Tables| overheard.retain(|one| is_covered(*one, tables.networks(link.index)));
         self.netlink.read_fresh(keep_near).await.ok()?;
         others.extend(overheard);
         others.truncate(MAX_PROBED);
-        let others = self.any_answers(&link, others, vips, within);
+        Some((others, no_reply))
+    }
+
+    async fn find_out(
+        &self,
+        interface: &str,
+        leader: Option<IpAddr>,
+        vips: &BTreeSet<IpAddr>,
+        within: Duration,
+    ) -> Option<Neighbours> {
+        let link = self.netlink.link(interface).await.ok()??;
+        let gateways = self.netlink.gateways(&link).await;
+        let (others, no_reply) = self.third_machines(&link, &gateways, leader, vips).await?;
+        let others = self.any_answers(&link, others, None, vips, within);
         let leader = async { self.answer_of_leader(&link, leader?, vips, within).await };
         // Even if a neighbour replies early, let the probe of the leader's host finish. That host
         // counts as silent only once its probe has timed out.
@@ -224,11 +265,12 @@ impl Reach {
         Some(reply)
     }
 
-    /// Returns the first reply of any of these machines.
+    /// Returns the first reply of any of these machines, ignoring replies from the MAC `except`.
     async fn any_answers(
         &self,
         link: &Link,
         probed: Vec<IpAddr>,
+        except: Option<Mac>,
         vips: &BTreeSet<IpAddr>,
         within: Duration,
     ) -> Option<Reply> {
@@ -246,7 +288,7 @@ impl Reach {
         });
         let mut answers: FuturesUnordered<_> = answers.collect();
         while let Some(answer) = answers.next().await {
-            if answer.is_some() {
+            if answer.is_some_and(|reply| Some(reply.mac) != except) {
                 return answer;
             }
         }

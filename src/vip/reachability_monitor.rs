@@ -5,11 +5,12 @@
 //! are spawned with the monitor and end with it. Aborting them loses nothing.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
-use tokio::sync::{Notify, watch};
+use tokio::sync::{Notify, OnceCell, watch};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until};
 use tracing::debug;
@@ -65,6 +66,14 @@ pub(crate) struct WatchedGroup {
     findings: watch::Receiver<Option<Finding>>,
 }
 
+/// A group's handle for passing on what the leader reports about its network.
+#[derive(Clone)]
+pub(crate) struct WatchedLeader {
+    pub watch: Arc<Mutex<LeaderWatch>>,
+    /// The leader's own IP on the network of the group's first VIP, if the leader has reported one.
+    pub address: Arc<Mutex<Option<IpAddr>>>,
+}
+
 struct GroupState {
     name: String,
     vips: Vec<Vip>,
@@ -72,11 +81,17 @@ struct GroupState {
     /// For each VIP, whether a series of probes is in progress.
     is_busy: [AtomicBool; MAX_ADDRESSES],
     watch: Arc<Mutex<LeaderWatch>>,
+    /// Shared with [`WatchedLeader::address`].
+    leader_address: Arc<Mutex<Option<IpAddr>>>,
     findings: watch::Sender<Option<Finding>>,
 }
 
 /// A scheduled probe: its delay, the group, and the index of the VIP in that group.
 type ScheduledProbe = (Duration, Arc<GroupState>, usize);
+
+/// Recent runs of [`Reach::is_in_main_network`], by interface and leader's IP: when each began, and
+/// its result.
+type MainNetworkChecks = BTreeMap<(String, Option<IpAddr>), (Instant, Arc<OnceCell<bool>>)>;
 
 struct Shared {
     netlink: Arc<Netlink>,
@@ -95,6 +110,7 @@ struct Shared {
     /// For each interface, the time and result of the last check that other machines respond on its
     /// network.
     connected: tokio::sync::Mutex<BTreeMap<String, (Instant, Option<Neighbours>)>>,
+    main_network_checks: Mutex<MainNetworkChecks>,
 }
 
 impl ReachabilityMonitor {
@@ -114,6 +130,7 @@ impl ReachabilityMonitor {
             first_answer: Notify::new(),
             repeating: tokio::sync::Mutex::default(),
             connected: tokio::sync::Mutex::default(),
+            main_network_checks: Mutex::default(),
         });
         let mut tasks = JoinSet::new();
         for is_v4 in [true, false] {
@@ -160,6 +177,7 @@ impl ReachabilityMonitor {
             seat: Mutex::default(),
             is_busy: Default::default(),
             watch: Arc::new(Mutex::new(LeaderWatch::new(group.addresses().into_iter()))),
+            leader_address: Arc::default(),
             findings: sender,
         });
         lock(&self.shared.groups).insert(state.name.clone(), Arc::downgrade(&state));
@@ -188,8 +206,11 @@ impl WatchedGroup {
         }
     }
 
-    pub(crate) fn leader_watch(&self) -> Arc<Mutex<LeaderWatch>> {
-        Arc::clone(&self.state.watch)
+    pub(crate) fn leader_watch(&self) -> WatchedLeader {
+        WatchedLeader {
+            watch: Arc::clone(&self.state.watch),
+            address: Arc::clone(&self.state.leader_address),
+        }
     }
 
     /// Sets the number of standbys that take turns to probe, and this host's position among them.
@@ -347,9 +368,16 @@ impl Shared {
         while let Some(leader) = group.leader() {
             let (at, again) = (clock::now(), Instant::now() + ROUND);
             let port = lock(&self.ports).get(&group.name).copied();
-            let found = match found_on.filter(|_| !lock(&group.watch).is_in_doubt(number)) {
-                Some(found) => Some(found),
-                None => self.find(&group, number).await,
+            let is_in_doubt = lock(&group.watch).is_in_doubt(number);
+            let (found, reaches_neighbour) = match found_on {
+                // Check this host's side of the network during the probe, so that the check does
+                // not delay the probe's result.
+                _ if is_in_doubt => tokio::join!(
+                    self.find(&group, number),
+                    self.is_in_main_network(&group, vip)
+                ),
+                Some(found) => (Some(found), false),
+                None => (self.find(&group, number).await, false),
             };
             found_on = port
                 .and(found.clone())
@@ -360,14 +388,14 @@ impl Shared {
                 }
                 None => None,
             };
-            let mut probed = ProbeRecord {
+            let probed = ProbeRecord {
                 leader,
                 number,
                 at,
                 recent_until: at + round + REPLY_GRACE,
                 machines: found.map(|(_, machines)| machines),
                 service,
-                reaches_neighbour: false,
+                reaches_neighbour,
             };
             if service == Some(Outcome::Missed)
                 || probed.machines.as_ref().is_some_and(Vec::is_empty)
@@ -376,15 +404,10 @@ impl Shared {
             }
             let needs_neighbours = lock(&group.watch).needs_neighbours(&probed);
             let first = lock(&group.watch).served().next();
-            let mut neighbours = None;
-            if let Some(first) = first.filter(|_| needs_neighbours) {
-                neighbours = self.neighbours(&group.vips[first]).await;
-                let on_own_network = match group.vips[first].interface == vip.interface {
-                    true => neighbours,
-                    false => self.neighbours(vip).await,
-                };
-                probed.reaches_neighbour = matches!(on_own_network, Some(Neighbours::Others(_)));
-            }
+            let neighbours = match first.filter(|_| needs_neighbours) {
+                Some(first) => self.neighbours(&group.vips[first]).await,
+                None => None,
+            };
             let is_answered = || lock(&group.watch).answerer(at) != Answerer::NoMachine;
             let (was_answered, should_reprobe) = (is_answered(), group.record(&probed, neighbours));
             if !was_answered && is_answered() {
@@ -434,14 +457,36 @@ impl Shared {
         {
             return *found;
         }
-        let groups = self.groups();
-        let vips = groups.iter().flat_map(|group| &group.vips);
-        let vips: BTreeSet<_> = vips.map(|vip| vip.address).collect();
+        let vips = self.all_vips();
         let found = self
             .reach
             .probe_network(&vip.interface, None, &vips, REPLY_TIMEOUT)
             .await;
         connected.insert(vip.interface.clone(), (Instant::now(), found));
         found
+    }
+
+    /// Runs [`Reach::is_in_main_network`] for the network of `vip`. Groups with the same interface
+    /// and leader share one check per round.
+    async fn is_in_main_network(&self, group: &GroupState, vip: &Vip) -> bool {
+        let leader = *lock(&group.leader_address);
+        let result = {
+            let mut checks = lock(&self.main_network_checks);
+            checks.retain(|_, (at, _)| at.elapsed() < ROUND);
+            let check = checks.entry((vip.interface.clone(), leader));
+            Arc::clone(&check.or_insert_with(|| (Instant::now(), Arc::default())).1)
+        };
+        let check = || async {
+            self.reach
+                .is_in_main_network(&vip.interface, leader, &self.all_vips(), REPLY_TIMEOUT)
+                .await
+        };
+        *result.get_or_init(check).await
+    }
+
+    fn all_vips(&self) -> BTreeSet<IpAddr> {
+        let groups = self.groups();
+        let vips = groups.iter().flat_map(|group| &group.vips);
+        vips.map(|vip| vip.address).collect()
     }
 }

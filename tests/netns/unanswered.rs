@@ -1,10 +1,11 @@
 //! Tests of a leader that holds the lock and the VIP, but that no other host can reach on the VIP.
 
 use std::error::Error;
+use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
 use libtest_mimic::{Failed, Trial};
-use vip_lab::cluster::{Cluster, Host, Setup};
+use vip_lab::cluster::{Cluster, Host, Network, Setup, Store};
 use vip_lab::time::until;
 
 use crate::answers::{fetch, report};
@@ -18,6 +19,9 @@ const LIMIT: Duration = Duration::from_secs(40);
 /// A wait that exceeds the time after which a leader steps down once all standbys report the VIP as
 /// unreachable.
 const WHILE: Duration = Duration::from_secs(6);
+
+/// A wait that exceeds the time from a VIP's first unanswered probe to its handover.
+const UNTIL_HANDOVER: Duration = Duration::from_secs(16);
 
 /// Daemon options that use its own status port as the service that standbys probe on the VIP.
 const ARGUMENTS: [&str; 3] = [
@@ -38,7 +42,32 @@ pub(crate) fn trials() -> Vec<Trial> {
         let setup = Setup::new().daemon(program);
         setup.run(moves_if_lost).map_err(Failed::from)
     };
+    let apart = |name, hosts, test: fn(&mut Cluster, &str) -> TestResult<()>| {
+        Trial::test(name, move || {
+            let setup = Setup::new().store(Store::Etcd).hosts(hosts).store_apart();
+            let setup = setup.daemon(site_daemon());
+            setup.run(test).map_err(Failed::from)
+        })
+    };
     vec![
+        apart(
+            "unreachable_vip_stays_if_standbys_are_cut_off_from_gateway",
+            3,
+            stays_if_standbys_are_cut_off,
+        ),
+        apart(
+            "unreachable_vip_stays_if_standbys_are_cut_off_and_there_is_no_gateway",
+            3,
+            |cluster, leader| {
+                remove_gateway(cluster)?;
+                stays_if_standbys_are_cut_off(cluster, leader)
+            },
+        ),
+        apart(
+            "unreachable_vip_stays_if_standby_reaches_only_the_leaders_host",
+            2,
+            stays_without_third_machine,
+        ),
         Trial::test(name, test),
         Trial::test(
             "unreachable_vip_moves_by_default_only_if_it_stops_answering_arp",
@@ -124,25 +153,94 @@ fn moves_if_lost(cluster: &mut Cluster, leader: &str) -> TestResult<()> {
     let holder = host.agent().key(cluster.key())?;
     assert_eq!(holder.and_then(|key| key.value).as_deref(), Some(leader));
 
-    // The leader's own address must keep working, so ignore only the requests for the VIP.
-    let (since, vip) = (Instant::now(), cluster.vip().to_string());
-    let rule = [
-        "rule",
-        "add",
-        "priority",
-        "0",
-        "to",
-        &vip,
-        "iif",
-        "eth0",
-        "blackhole",
-    ];
-    let namespace = host.namespace();
-    namespace.ip(&["rule", "add", "priority", "1", "table", "local"])?;
-    namespace.ip(&["rule", "delete", "priority", "0"])?;
-    namespace.ip(&rule)?;
+    let since = Instant::now();
+    ignore_arp_for_vip(cluster, host)?;
     host.log()
         .wait_for("no standby could reach the VIP", 0, LIMIT)?;
     let next = cluster.wait_for_successor(since, leader, LIMIT)?.by;
     until_standbys_report(cluster, &next, true)
+}
+
+/// Makes `host` ignore requests for the VIP, while its own address keeps working.
+fn ignore_arp_for_vip(cluster: &Cluster, host: &Host) -> TestResult<()> {
+    let rule = format!(
+        "rule add priority 0 to {} iif eth0 blackhole",
+        cluster.vip()
+    );
+    let commands = [
+        "rule add priority 1 table local",
+        "rule delete priority 0",
+        &rule,
+    ];
+    for command in commands {
+        host.namespace().ip(&Vec::from_iter(command.split(' ')))?;
+    }
+    Ok(())
+}
+
+fn remove_gateway(cluster: &Cluster) -> TestResult<()> {
+    for host in cluster.hosts() {
+        host.namespace().ip(&["route", "delete", "default"])?;
+    }
+    Ok(())
+}
+
+/// Moves the heartbeats to the store's network, and puts every host into the neighbour tables of
+/// the others. Returns the leader, once all standbys have reached its VIP.
+fn separate_heartbeats(cluster: &mut Cluster) -> TestResult<String> {
+    let hosts = cluster.hosts().iter();
+    let hosts = Vec::from_iter(hosts.map(|host| (host.name().to_owned(), host.store_address())));
+    for (host, address) in hosts {
+        let listen = format!("--peer-listen={address}:8547");
+        let program = site_daemon().args([ARGUMENTS[1], &listen]);
+        cluster.install_daemon(&host, program)?;
+        cluster.stop_daemon(&host)?;
+        cluster.start_daemon(&host)?;
+    }
+    let leader = cluster.settle(LIMIT)?;
+    until_all_stand(cluster, &leader)?;
+    until_standbys_report(cluster, &leader, true)?;
+    // A leader that a restart has produced may refuse to hand over at all, so choose another one.
+    let next = cluster.others(&leader).next().ok_or("no standby")?;
+    let (next, since) = (next.name().to_owned(), Instant::now());
+    cluster.switch_over(&next)?;
+    let leader = cluster.wait_for_successor(since, &leader, LIMIT)?.by;
+    until_standbys_report(cluster, &leader, true)?;
+    // Let the standbys learn the leader's MAC address, and report that they reach the VIP.
+    std::thread::sleep(WHILE);
+    for host in cluster.hosts() {
+        for other in cluster.others(host.name()) {
+            let connect = || TcpStream::connect((other.address(), 8548));
+            host.namespace().enter(connect)??;
+        }
+    }
+    Ok(leader.to_string())
+}
+
+/// Checks that the standbys report the VIP as unreachable, and that the leader keeps it anyway.
+fn stays(cluster: &Cluster, leader: &str) -> TestResult<()> {
+    let since = Instant::now();
+    until_standbys_report(cluster, leader, false)?;
+    std::thread::sleep(UNTIL_HANDOVER.saturating_sub(since.elapsed()));
+    assert!(!cluster.has_lost_an_address(since..Instant::now())?);
+    Ok(())
+}
+
+/// The standbys share a switch that loses its uplink, so they still reach each other.
+fn stays_if_standbys_are_cut_off(cluster: &mut Cluster, _: &str) -> TestResult<()> {
+    let leader = separate_heartbeats(cluster)?;
+    for standby in Vec::from_iter(cluster.others(&leader).map(|host| host.name().to_owned())) {
+        cluster.cut_off(&standby, Network::Clients)?;
+    }
+    stays(cluster, &leader)
+}
+
+fn stays_without_third_machine(cluster: &mut Cluster, _: &str) -> TestResult<()> {
+    remove_gateway(cluster)?;
+    let leader = separate_heartbeats(cluster)?;
+    for host in ["web1", "web2"] {
+        cluster.cut_off(host, Network::Clients)?;
+    }
+    ignore_arp_for_vip(cluster, cluster.host(&leader)?)?;
+    stays(cluster, &leader)
 }
