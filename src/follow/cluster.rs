@@ -90,6 +90,17 @@ impl Cluster {
         BTreeSet::from_iter(all.copied()).into_iter().collect()
     }
 
+    /// Returns whether this host cannot recognise any other member on the network: a member list
+    /// that was requested after `since` has no address of one, or no list is available.
+    pub(super) fn lacks_peer_addresses(&self, since: Timestamp) -> bool {
+        let is_final = match self.listed_at {
+            Some(at) => at >= since,
+            // If the local Patroni responds, its API is about to provide the list.
+            None => self.is_settled && self.own_status().is_none(),
+        };
+        is_final && self.peer_addresses().is_empty()
+    }
+
     pub(super) fn find(&self, id: PeerId) -> Option<(&String, &Member)> {
         self.known().find(|(name, _)| peer_id(name) == id)
     }

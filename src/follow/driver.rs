@@ -69,6 +69,9 @@ struct Driver {
     /// Becomes true once the process finds this host on Patroni's member list while another member
     /// is the leader.
     knows_members: bool,
+    /// The last time at which this host knew that no other host leads; zero if it never did. A
+    /// member list from before that time may lack the current leader.
+    no_other_leader_at: Timestamp,
 }
 
 /// Runs the Patroni-mode state machine until it stops.
@@ -84,6 +87,7 @@ pub(crate) async fn run(machine: Machine, world: Environment) {
         last_fence: false,
         replicas: Replicas::default(),
         knows_members: false,
+        no_other_leader_at: Timestamp::ZERO,
     };
     if let Some(network) = driver.world.network.clone() {
         let cluster = driver.world.cluster.clone();
@@ -186,6 +190,9 @@ impl Driver {
         );
         let seen = self.machine.seen().cloned();
         self.knows_members |= cluster.has_us() && matches!(seen, Some(Seen::Other(_)));
+        if !matches!(seen, None | Some(Seen::Other(_))) {
+            self.no_other_leader_at = now;
+        }
         for event in self
             .pending_events(&source, &cluster)
             .into_iter()
@@ -213,7 +220,11 @@ impl Driver {
             self.check_earlier_replicas(now, &source, &cluster);
         }
         if let Some(network) = &self.world.network {
-            if self.machine.has_seen_holder() {
+            // Without the members' addresses, the leader cannot be told from an unknown host, so
+            // assume that the leader has the VIP.
+            let is_leader_unknown = matches!(self.machine.seen(), Some(Seen::Other(_)))
+                && cluster.lacks_peer_addresses(self.no_other_leader_at);
+            if self.machine.has_seen_holder() || is_leader_unknown {
                 network.checker.record(Finding::Member);
             }
             let mut occupant = lock(&network.occupant);

@@ -40,9 +40,31 @@ impl VipChecker {
     pub(super) async fn run(&self, cluster: watch::Receiver<Arc<Cluster>>) {
         let prober = Prober::new(Some(Arc::clone(&self.kernel)));
         prober.set_groups(std::slice::from_ref(&self.group));
+        let mut has_warned = false;
         while *self.state.borrow() != VipCheck::Over {
+            // Warn only about a machine that two probes have found, the second with the member list
+            // at hand. The first probe may end before this host knows who leads.
+            let may_warn = self.state.borrow().occupant().is_some() && cluster.borrow().is_settled;
             self.record(self.probe(&prober, &cluster).await);
+            let occupant = self.state.borrow().occupant();
+            if let Some(occupant) = occupant.filter(|_| may_warn && !has_warned) {
+                has_warned = true;
+                warn!(
+                    group = self.group.name(),
+                    "{occupant}, and is not a known Patroni member, so this host will not add the \
+                     VIP; correct `ip` in the config file, or remove the address from that machine; \
+                     if it is a router that answers for the VIP on purpose, set \
+                     `probe-before-takeover: 0s`"
+                );
+            }
             sleep(PAUSE).await;
+            if has_warned && self.state.borrow().occupant().is_none() {
+                has_warned = false;
+                info!(
+                    group = self.group.name(),
+                    "this host may add the VIP again when Patroni chooses it"
+                );
+            }
         }
     }
 
@@ -54,23 +76,8 @@ impl VipChecker {
         state.ok()?.occupant()
     }
 
-    /// Records a finding, and logs whether the VIP is held back if that has changed.
     pub(super) fn record(&self, finding: Finding) {
-        let before = self.state.borrow().occupant();
         self.state.send_modify(|state| state.record(finding));
-        let group = self.group.name();
-        match (before, self.state.borrow().occupant()) {
-            (None, Some(occupant)) => warn!(
-                group,
-                "{occupant}, and is not a known Patroni member, so this host will not add the VIP; \
-                 correct `ip` in the config file, or remove the address from that machine"
-            ),
-            (Some(_), None) => info!(
-                group,
-                "this host may add the VIP again when Patroni chooses it"
-            ),
-            (_, _) => {}
-        }
     }
 
     async fn probe(&self, prober: &Prober, cluster: &watch::Receiver<Arc<Cluster>>) -> Finding {

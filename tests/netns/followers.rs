@@ -72,7 +72,22 @@ pub(crate) fn trials() -> Vec<Trial> {
     };
     let (mut paused, mut nameless) = (with_ttl(SHORT_TTL), replicas);
     (paused.patroni.is_paused, nameless.patroni.is_nameless) = (true, true);
-    let tests: [(&str, Site, Test); 26] = [
+    let tests: [(&str, Site, Test); 29] = [
+        (
+            "without_member_list_do_not_mistake_primary_for_unknown_host",
+            Site { members: 1, ..pair },
+            used_address::without_member_list,
+        ),
+        (
+            "started_before_patroni_do_not_take_address_of_server",
+            Site { members: 1, ..pair },
+            used_address::before_patroni,
+        ),
+        (
+            "take_vip_with_published_arp_entry_once_probes_are_off",
+            pair,
+            used_address::published_entry,
+        ),
         (
             "do_not_take_address_of_server_that_drops_pings",
             pair,
