@@ -40,6 +40,7 @@ use vip_store::access::{Endpoint, StoreKind};
 
 pub(crate) use self::examine::Examination;
 use self::report::{Findings, Report, Subject};
+pub(crate) use self::service::private_file_advice;
 use crate::config::{Config, ProbeTarget, Problems};
 use crate::daemon::store::{AccessError, AdminClient};
 use crate::follow::Source;

@@ -129,6 +129,15 @@
           [ ! -f "$file" ] || [ "$(stat -L -c %a:%G "$file")" = 640:vip-elector-etcd ] || echo "protect $file"
         done
       done
+      # Find the directories whose new files do not inherit the daemon's group. A directory that the
+      # operator has given another group is left alone.
+      for directory in $etc $etc/local; do
+        has_joined && [ -d $directory ] || continue
+        case $(stat -L -c %G:%a $directory) in
+          vip-elector-etcd:2???) ;;
+          root:* | vip-elector-etcd:*) echo "setgid $directory" ;;
+        esac
+      done
       # Find daemons that still run the old binary. An upgrade leaves them running if the new
       # version rejects their configuration.
       for unit in $(systemctl list-units --plain --no-legend --full --state=active,reloading \
@@ -294,6 +303,13 @@
         group: vip-elector-etcd
         mode: "0640"
       loop: "{{ plan.stdout | regex_findall('(?m)^protect (.*)') }}"
+
+    - name: Give new config files the daemon's group
+      ansible.builtin.file:
+        path: "{{ item }}"
+        group: vip-elector-etcd
+        mode: g+s,g-w
+      loop: "{{ plan.stdout | regex_findall('(?m)^setgid (.*)') }}"
 
 # This play and the next run on one machine at a time, and stop at the first failure.
 - name: Update the VIP groups on their standbys

@@ -1,5 +1,6 @@
 //! Runs `vip-elector doctor` for each daemon on this host, and prints the report.
 
+use std::fs::File;
 use std::process::ExitCode;
 
 use anyhow::Context;
@@ -13,6 +14,7 @@ use crate::daemon::store::{AccessError, AdminClient};
 use crate::doctor::report::{Findings, Level, Report, Subject};
 use crate::doctor::{self, Examination};
 use crate::operate::{self, Settings};
+use crate::private_etcd::KEY;
 
 /// The exit status of `doctor --before` if it finds that the upcoming restart of the service must
 /// not go ahead. It is `EX_DATAERR` of sysexits.h.
@@ -182,8 +184,10 @@ fn examine(prepared: Prepared, cli: &Cli, host_name: &str) -> anyhow::Result<(Re
 fn with_config_hint(problems: Problems, settings: &Settings) -> anyhow::Error {
     let hint = match problems.lack_permission() {
         true if settings.has_daemon() => {
-            "the service's user cannot read a file, so the next reload or restart will fail"
-                .to_owned()
+            let advice = chgrp_advice(&problems, settings);
+            format!(
+                "the service's user cannot read a file, so the next reload or restart will fail{advice}"
+            )
         }
         true => format!(
             "no permission to read this host's configuration; {}",
@@ -195,4 +199,18 @@ fn with_config_hint(problems: Problems, settings: &Settings) -> anyhow::Error {
         false => return problems.into(),
     };
     anyhow::Error::from(problems).context(hint)
+}
+
+/// Returns advice for each unreadable config file, with a separator before each. The advice is
+/// empty unless the daemon has the private etcd's group, which lets it read that etcd's key.
+fn chgrp_advice(problems: &Problems, settings: &Settings) -> String {
+    let has_group = settings.with_permissions(|| File::open(KEY).is_ok());
+    if !has_group.unwrap_or_default() {
+        return String::new();
+    }
+    let files = problems.unreadable_files().into_iter();
+    files
+        .filter(|file| file.extension().is_some_and(|ending| ending == "yml"))
+        .map(|file| ["; ", &doctor::private_file_advice(&file.to_string_lossy())].concat())
+        .collect()
 }

@@ -181,6 +181,16 @@ impl Problems {
         self.0.iter().filter_map(file).collect()
     }
 
+    /// Returns the files that could not be read.
+    pub(crate) fn unreadable_files(&self) -> BTreeSet<PathBuf> {
+        let file = |problem: &Problem| match (&problem.kind, &problem.value, &problem.origin) {
+            (Fault::Unreadable(_), Some(path), _) => Some(path.into()),
+            (Fault::Unreadable(_), None, Origin::File(path)) => Some(path.clone()),
+            (_, _, _) => None,
+        };
+        self.0.iter().filter_map(file).collect()
+    }
+
     /// If the first problem is a duplicate trigger key or VIP, returns the other config file that
     /// has it.
     pub(crate) fn repeated_file(&self) -> Option<&Origin> {

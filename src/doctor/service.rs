@@ -52,7 +52,7 @@ pub(super) fn private_key_advice() -> String {
 }
 
 /// Returns advice that lets only root and the daemon read a file, on a site of `init`.
-fn private_file_advice(file: &str) -> String {
+pub(crate) fn private_file_advice(file: &str) -> String {
     let file = shell_word(file);
     format!("run `sudo chgrp {ETCD} {file} && sudo chmod 640 {file}`")
 }

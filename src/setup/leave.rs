@@ -87,6 +87,7 @@ pub(super) async fn run(is_forced: bool) -> anyhow::Result<()> {
             "warning: cannot delete vip-elector's nftables tables, so they remain until the next reboot: {why:#}"
         ));
     }
+    permissions::release_config_files();
     if nix::unistd::User::from_name(ETCD)?.is_some()
         && let Err(why) = system::run("userdel", &[ETCD])
     {

@@ -2,7 +2,8 @@
 //! hook may contain a password.
 //!
 //! The files get the group of the private etcd's key. Every daemon of a site already has that
-//! group, so a running daemon can still reload its file.
+//! group, so a running daemon can still reload its file. Their directories get that group and the
+//! setgid bit, because `cp` keeps a file's mode but not its group.
 
 use std::fs::{self, Permissions};
 use std::io;
@@ -17,6 +18,12 @@ use crate::config::{list_directory, local_file};
 
 /// The mode of the VIPs' config files and of the machine's key.
 pub(super) const PRIVATE: u32 = 0o640;
+
+const CONFIG: &str = "/etc/vip-elector";
+const LOCAL: &str = "/etc/vip-elector/local";
+const ROOT_GROUP: u32 = 0;
+const SETGID: u32 = 0o2000;
+const GROUP_WRITE: u32 = 0o020;
 
 /// Returns the ID of the Unix group through which the daemon reads its private files.
 pub(super) fn daemon_group() -> anyhow::Result<u32> {
@@ -39,7 +46,17 @@ pub(super) fn ensure_files_are_readable(command: &str) -> anyhow::Result<()> {
 /// with a link to a read-only file system, only causes a warning.
 pub(super) fn protect_config_files() -> anyhow::Result<()> {
     let group = daemon_group()?;
-    for path in config_files(Path::new("/etc/vip-elector")) {
+    for path in [CONFIG, LOCAL].map(Path::new) {
+        if path.exists()
+            && let Err(why) = pass_group_to_new_files(path, group)
+        {
+            print_line(format!(
+                "warning: cannot give {path:?} the group {ETCD} and the setgid bit ({why}); give \
+                 that group to each config file that you create there"
+            ));
+        }
+    }
+    for path in config_files(CONFIG.as_ref()) {
         if let Err(why) = protect(&path, group) {
             print_line(format!(
                 "warning: cannot give {path:?} the group {ETCD} and the mode 0640 ({why}); other \
@@ -48,6 +65,28 @@ pub(super) fn protect_config_files() -> anyhow::Result<()> {
         }
     }
     Ok(())
+}
+
+/// Gives the group root to everything in the config directory that has the daemon's group. Call
+/// this before deleting that group, or the next group to get its ID could read the backups.
+pub(super) fn release_config_files() {
+    let Ok(group) = daemon_group() else {
+        return;
+    };
+    // `local` is listed separately, because it may be a link.
+    let mut paths = vec![PathBuf::from(CONFIG), PathBuf::from(LOCAL)];
+    while let Some(path) = paths.pop() {
+        if let Err(why) = release(&path, group) {
+            print_line(format!(
+                "warning: cannot give {path:?} the group root ({why}); do that manually, or a \
+                 group that is created later may be able to read it"
+            ));
+        }
+        if !path.is_symlink() || path == *CONFIG || path == *LOCAL {
+            let entries = fs::read_dir(&path).into_iter().flatten().flatten();
+            paths.extend(entries.map(|entry| entry.path()));
+        }
+    }
 }
 
 /// Returns the site's config files in `directory` and their local files, along with backups such as
@@ -77,6 +116,28 @@ fn protect(path: &Path, group: u32) -> io::Result<()> {
         fs::set_permissions(path, Permissions::from_mode(PRIVATE))?;
     }
     Ok(())
+}
+
+/// Makes new files in `directory` inherit `group`, unless the operator has given the directory a
+/// group of their own.
+fn pass_group_to_new_files(directory: &Path, group: u32) -> io::Result<()> {
+    let now = fs::metadata(directory)?;
+    let is_done = now.gid() == group && now.mode() & SETGID != 0;
+    if is_done || ![ROOT_GROUP, group].contains(&now.gid()) {
+        return Ok(());
+    }
+    // The daemon and etcd must not be able to replace the files.
+    let mode = now.mode() & !GROUP_WRITE | SETGID;
+    fs::set_permissions(directory, Permissions::from_mode(mode))?;
+    chown(directory, None, Some(group))
+}
+
+fn release(path: &Path, group: u32) -> io::Result<()> {
+    let Some(now) = fs::metadata(path).ok().filter(|now| now.gid() == group) else {
+        return Ok(());
+    };
+    fs::set_permissions(path, Permissions::from_mode(now.mode() & !SETGID))?;
+    chown(path, None, Some(ROOT_GROUP))
 }
 
 #[cfg(test)]

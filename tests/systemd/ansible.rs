@@ -115,7 +115,15 @@ fn twice(hosts: &mut Hosts) -> Outcome {
     // The playbook must restrict a file with the mode that 0.9 gave it, without a restart.
     let file = "/etc/vip-elector/vip.yml";
     hosts.run("lb1", &format!("chgrp root {file}; chmod 644 {file}"))?;
+    hosts.run(
+        "lb1",
+        "cd /etc/vip-elector; chgrp root .; chmod g-s .; mkdir -p local",
+    )?;
     play(&format!("{PLAY} --limit lb1"))?;
+    for directory in ["/etc/vip-elector", "/etc/vip-elector/local"] {
+        let stat = format!("stat -c %a:%G {directory}");
+        hosts.shows("lb1", &stat, "2755:vip-elector-etcd")?;
+    }
     for name in NAMES {
         hosts.shows(
             name,

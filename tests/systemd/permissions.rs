@@ -45,6 +45,25 @@ fn stays_private(hosts: &mut Hosts) -> Outcome {
         assert!(output.contains("sudo"), "{output}");
     }
 
+    // A backup that is made with a plain `cp` must still work when it is put back.
+    run("cd /etc/vip-elector
+         for file in api.yml local/api.yml; do cp $file $file.bak; mv $file.bak $file; done
+         systemctl reload vip-elector@api")?;
+    assert_eq!(readable()?, "");
+    let key = "stat -c %a:%U:%G /etc/vip-elector/etcd/key.pem";
+    hosts.shows("lb1", key, "640:root:vip-elector-etcd")?;
+
+    // A file that is moved in keeps its group. The command that `doctor` prints must repair that.
+    for file in ["vip.yml", "local/api.yml"] {
+        run(&format!(
+            "cd /etc/vip-elector; cp {file} /root/copy; mv /root/copy {file}"
+        ))?;
+        let output = doctor()?;
+        let command = output.split('`').find(|part| part.contains("chgrp"));
+        run(command.ok_or(&*output)?)?;
+        run("systemctl reload vip-elector@vip vip-elector@api")?;
+    }
+
     let install = hosts.blocks("Change a setting")?.remove(1);
     run(install.trim_start_matches("sh"))?;
     run("systemctl restart vip-elector@vip")?;
@@ -57,5 +76,16 @@ fn stays_private(hosts: &mut Hosts) -> Outcome {
     assert!(output.contains("every local user can read"), "{output}");
     run("vip-elector join lb1.join")?;
     assert_eq!(readable()?, "");
+
+    // The backups stay private after `leave`, and do not keep the ID of the deleted group.
+    run(
+        "cd /etc/vip-elector; mkdir old; cp api.yml old; cp local/api.yml local/api.yml~
+         vip-elector leave --force; test -e api.yml~",
+    )?;
+    assert_eq!(readable()?, "");
+    assert_eq!(
+        run("find /etc/vip-elector ! -group root -o -perm -2000")?,
+        ""
+    );
     Ok(())
 }
