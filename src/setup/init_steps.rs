@@ -55,7 +55,7 @@ pub(super) fn text(before: &Site, site: &Site, flags: &Init) -> String {
     let removed = flags.remove_host.iter();
     for name in removed.filter(|name| site.all().all(|machine| machine.name != **name)) {
         text += &format!(
-            "\n\nRun join on at least one remaining machine with its new file. That drains {name}, \
+            "\n\nRun join on each remaining machine with its new file. The first join drains {name}, \
              so that {name} does not lead if it is switched on again.\nDelete all .join files \
              afterwards: they contain private keys."
         );

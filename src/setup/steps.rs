@@ -28,14 +28,23 @@ const BATCH_SIZE: usize = 16;
 ///
 /// `scope` and `subject` are the two parts of the counter's name; see [`STEPS`].
 pub(super) fn once(scope: &str, subject: &str, number: usize, operation: &Value) -> Value {
-    let key = format!("{STEPS}/{scope}/{subject}");
-    // Zero-pad the numbers, because etcd compares values bytewise. The write is in the failure
-    // branch, because any comparison with a missing key fails.
-    let [this, next] = [number, number.saturating_add(1)].map(|number| format!("{number:08}"));
+    let key = counter(scope, subject);
+    // The write is in the failure branch, because any comparison with a missing key fails.
     json!({"request_txn": {
-        "compare": [{"key": encode(&key), "target": "VALUE", "result": "GREATER", "value": encode(&this)}],
-        "failure": [put(&key, &next), operation],
+        "compare": [exceeds(&key, number)],
+        "failure": [put(&key, &padded(number.saturating_add(1))), operation],
     }})
+}
+
+/// Returns whether etcd would skip the operation of [`once`] with these arguments.
+pub(super) async fn is_done(
+    etcd: &Etcd<'_>,
+    scope: &str,
+    subject: &str,
+    number: usize,
+) -> anyhow::Result<bool> {
+    let request = json!({"compare": [exceeds(&counter(scope, subject), number)]});
+    Ok(etcd.post("kv/txn", request).await?["succeeded"] == true)
 }
 
 /// Sends `operations` to etcd in order, in transactions of at most [`BATCH_SIZE`].
@@ -61,4 +70,17 @@ pub(super) fn prefix_range(name: &str) -> Value {
 
 pub(super) fn encode(text: &str) -> String {
     BASE64_STANDARD.encode(text)
+}
+
+fn counter(scope: &str, subject: &str) -> String {
+    format!("{STEPS}/{scope}/{subject}")
+}
+
+fn exceeds(key: &str, number: usize) -> Value {
+    json!({"key": encode(key), "target": "VALUE", "result": "GREATER", "value": encode(&padded(number))})
+}
+
+/// Pads a sequence number with zeros, because etcd compares values bytewise.
+fn padded(number: usize) -> String {
+    format!("{number:08}")
 }

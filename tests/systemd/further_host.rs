@@ -83,10 +83,9 @@ fn comes_and_goes(hosts: &mut Hosts) -> Outcome {
 
 fn is_removed_and_added_again(hosts: &mut Hosts) -> Outcome {
     let update = |flags: &str| hosts.run("client", &format!("vip-elector init --update {flags}"));
-    let join = |host: &str, folder: &str| -> Outcome {
+    let join = |host: &str, folder: &str| {
         hosts.run("client", &format!("scp {folder}/{host}.join {host}:"))?;
-        hosts.run(host, &format!("vip-elector join {host}.join"))?;
-        Ok(())
+        hosts.run(host, &format!("vip-elector join {host}.join"))
     };
     let is_drained = || {
         let drained = "...lb3 ... drained by init --remove-host...";
@@ -95,10 +94,13 @@ fn is_removed_and_added_again(hosts: &mut Hosts) -> Outcome {
         Outcome::Ok(())
     };
     init(hosts)?;
-    NAMES.iter().try_for_each(|name| join(name, "."))?;
+    NAMES
+        .iter()
+        .try_for_each(|name| join(name, ".").map(drop))?;
     hosts.follow("Add a host")?;
     hosts.run("lb3", "systemctl stop vip-elector@vip")?;
-    update("third/ca --output removed --remove-host lb3")?;
+    let steps = update("third/ca --output removed --remove-host lb3")?;
+    assert!(steps.contains("join on each remaining machine"), "{steps}");
     join("arb", "removed")?;
     hosts.run("lb3", "systemctl start vip-elector@vip")?;
     is_drained()?;
@@ -114,8 +116,23 @@ fn is_removed_and_added_again(hosts: &mut Hosts) -> Outcome {
     join("lb2", "removed")?;
     lead(hosts, "lb3")?;
 
+    // While only the removed host can lead, it keeps the VIP. A later `join` drains it.
     update("again/ca --output twice --remove-host lb3")?;
+    for host in ["lb1", "lb2"] {
+        hosts.run(host, "systemctl stop vip-elector@vip")?;
+    }
+    let output = join("arb", "removed")?;
+    assert!(!output.contains("was not drained"), "{output}");
+    let output = join("arb", "twice")?;
+    assert!(output.contains("lb3 was not drained"), "{output}");
+    hosts.shows("lb3", "ip address | grep -c 227.200", "1")?;
+    for host in ["lb1", "lb2"] {
+        hosts.run(host, "systemctl start vip-elector@vip")?;
+    }
+    until_ready(hosts)?;
     join("lb2", "twice")?;
+    let output = join("lb1", "twice")?;
+    assert!(!output.contains("Not done yet"), "{output}");
     is_drained()?;
     hosts.shows("lb3", "ip address | grep -c 227.200 || true", "0")
 }
