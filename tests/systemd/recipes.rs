@@ -124,6 +124,13 @@ fn postgres(hosts: &Hosts) -> Outcome {
         hosts.shows(host, data, "kept")?;
     }
     hosts.run("web1", "ip route del unreachable 192.168.227.200")?;
+    // A data directory that is a mount point is refused before anything is copied.
+    hosts.shows(
+        "web1",
+        "cd /var/lib/postgresql/*/; unshare --mount sh -c 'mount --bind main main; ! pg-copy 2>&1'
+         test ! -e main.new",
+        "nothing was changed: ... is a mount point...",
+    )?;
     hosts.run_blocks(copy)?;
     hosts.shows("web1", "cat /var/lib/postgresql/*/main.old-*/web1", "kept")?;
     hosts.shows(
