@@ -44,12 +44,20 @@ impl<S: Admin> Operator<'_, S> {
             let refusal = |why| Error::Refused(format!("{why}; {host} {state}"));
             // Refuse the drain if the handover would not work: the standby would take the VIP but
             // serve no clients, or a manually added copy of the VIP would block it.
-            let led = views
+            let mut led = views
                 .iter()
                 .filter(|view| view.leader.as_deref() == Some(host));
-            let defect = led.flat_map(|view| &view.verdict.reasons).find(|reason| {
-                reason.state == State::AtRisk
-                    && reason.is_any(&[Kind::Firewall, Kind::Hook, Kind::ByHand])
+            let defect = led.find_map(|view| {
+                view.verdict.reasons.iter().find(|reason| {
+                    // The leader's stopped vip-manager may have left a VIP that its daemon cannot
+                    // see, as when the file has no `ip`.
+                    let may_leave_vip = reason.is(Kind::NoVipManager)
+                        && reason.what.starts_with(&format!("{host}: "))
+                        && !refuse::is_down(view);
+                    reason.state == State::AtRisk
+                        && (may_leave_vip
+                            || reason.is_any(&[Kind::Firewall, Kind::Hook, Kind::ByHand]))
+                })
             });
             if let Some(defect) = defect {
                 return Err(refusal(defect.to_string()));

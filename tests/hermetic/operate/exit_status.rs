@@ -63,6 +63,21 @@ fn guarded_drain_is_refused_if_the_only_standby_has_vip_manager_stopped() {
 }
 
 #[test]
+fn guarded_drain_of_a_leader_without_vip_manager_is_refused_unless_the_vip_is_down() {
+    let stopped = json!({"state": "at-risk", "code": "no-vip-manager",
+        "what": "web1: vip-manager is stopped", "remedy": "start vip-manager"});
+    let down = json!({"state": "down", "code": "no-address", "what": "no VIP", "remedy": "add it"});
+    for (reasons, is_refused) in [(json!([stopped]), true), (json!([stopped, down]), false)] {
+        let report = json!({"session": "of-web1", "leads": true, "reasons": reasons}).to_string();
+        let content = Content::default().group("vip/a", &["web1", "web2"]);
+        let consul = Consul::with(content.key("vip/a/reports/web1", &report));
+        let words = ["drain", "web1", "--unless-last"];
+        let (_, text) = code_and_output(&consul.run(config_dir(["vip/a"]).path(), &words));
+        assert_eq!(consul.changes().is_empty(), is_refused, "{text}");
+    }
+}
+
+#[test]
 fn planned_moves_do_not_silently_choose_a_standby_whose_vip_manager_is_stopped() {
     let stopped = json!({"state": "at-risk", "code": "no-vip-manager",
         "what": "vip-manager is stopped", "remedy": "start vip-manager"});
@@ -76,13 +91,7 @@ fn planned_moves_do_not_silently_choose_a_standby_whose_vip_manager_is_stopped()
         ("web1", "of-web1", &["switchover"], false, true),
         ("web2", "of-web2", &["drain", "web1"], true, false),
         ("web2", "of-web2", &["drain", "web1", "--force"], true, true),
-        (
-            "web1",
-            "of-web1",
-            &["drain", "web1", "--unless-last"],
-            false,
-            true,
-        ),
+        ("web1", "of-web1", &["drain", "web1"], false, true),
         ("web2", "of-web2", &["drain", "web3"], false, true),
     ];
     for (host, session, words, warns, writes) in cases {
