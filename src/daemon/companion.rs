@@ -1,7 +1,8 @@
 //! Applier: checks vip-manager and the VIPs on this host, for the groups in which the daemon only
 //! elects.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -16,7 +17,7 @@ use crate::status::checks::Companion;
 use crate::status::registry::StatusRegistry;
 use crate::status::snapshot::Snapshot;
 use crate::status::verdict::companion::{
-    CompanionReport, PreviousProcess, Sample, VipOrigin, may_keep_vip,
+    CompanionReport, PreviousProcess, Sample, VipOrigin, may_keep_vip, standby_vips,
 };
 use crate::status::verdict::{HostReport, Kind};
 use crate::system::vip_manager::VipManagerWatch;
@@ -27,6 +28,10 @@ pub(super) struct CompanionChecks {
     pub(super) manager: VipManagerWatch,
     /// How the VIP got onto this host, by group.
     origins: BTreeMap<String, VipOrigin>,
+    /// All VIPs that a group's file has named since the daemon started, by group.
+    own_vips: BTreeMap<String, BTreeSet<IpAddr>>,
+    /// The groups whose file has not changed since vip-manager started.
+    current_groups: BTreeSet<String>,
     /// Whether this daemon writes reports to the store. Without them, it cannot tell a permanent VIP
     /// from one that vip-manager left behind before the daemon's restart.
     writes_reports: bool,
@@ -43,9 +48,16 @@ impl CompanionChecks {
     /// Checks whether vip-manager runs, if any of `groups` leaves its VIP to vip-manager.
     pub(super) async fn check_manager(&mut self, groups: &[Arc<Group>]) {
         if groups.iter().any(|group| Manager::of(group).is_some()) {
-            let manager = self.manager.clone();
-            let update = spawn_blocking(move || manager.updated(Path::new("/")));
-            self.manager = update.await.unwrap_or_default();
+            let (manager, groups) = (self.manager.clone(), groups.to_vec());
+            let update = spawn_blocking(move || {
+                let manager = manager.updated(Path::new("/"));
+                let current = groups
+                    .iter()
+                    .filter(|group| manager.is_newer_than(&group.file));
+                let current = current.map(|group| group.name().to_owned()).collect();
+                (manager, current)
+            });
+            (self.manager, self.current_groups) = update.await.unwrap_or_default();
         }
     }
 
@@ -61,6 +73,8 @@ impl CompanionChecks {
             .filter_map(|group| Some((group.name(), Manager::of(group)?)));
         let managers = BTreeMap::from_iter(managers);
         self.origins
+            .retain(|group, _| managers.contains_key(group.as_str()));
+        self.own_vips
             .retain(|group, _| managers.contains_key(group.as_str()));
         let mut findings = BTreeMap::new();
         for snapshot in &registry.groups().borrow().present {
@@ -94,18 +108,20 @@ impl CompanionChecks {
         let mut report = CompanionReport {
             vip: manager.vip,
             has_seen_vip_manager: self.manager.is_known() || origin.predecessor_saw_vip_manager,
+            is_vip_manager_current: self.current_groups.contains(&snapshot.about.group),
             had_vip_before_leading: origin.had_vip_before_leading,
             conflicting_vip: None,
         };
-        let others = entries.map(|entries| other_reports(entries, own));
-        let (standbys, rest) = others.unwrap_or_default();
-        let of_standbys = standbys
-            .iter()
-            .filter_map(|host| host.companion.as_ref()?.vip);
-        let standby_vips = Vec::from_iter(of_standbys);
-        let is_seen_elsewhere = standbys.iter().chain(&rest).any(has_seen_vip_manager);
-        let may_keep_vip =
-            entries.is_some() && may_keep_vip(&report, has_standby_hook, is_seen_elsewhere);
+        let candidates = entries.map(|entries| candidate_reports(entries, own));
+        let candidates = candidates.unwrap_or_default();
+        let own_vips = self.own_vips.entry(snapshot.about.group.clone());
+        let own_vips = own_vips.or_default();
+        own_vips.extend(manager.vip);
+        let standby_vips = standby_vips(&candidates, own_vips);
+        let may_keep_vip = entries.is_some_and(|entries| {
+            let is_seen_elsewhere = is_seen_elsewhere(entries, own);
+            may_keep_vip(&report, &candidates, has_standby_hook, is_seen_elsewhere)
+        });
         report.conflicting_vip = manager
             .conflicting_vip(&standby_vips)
             .filter(|_| !may_keep_vip);
@@ -133,22 +149,30 @@ impl CompanionChecks {
 /// Returns what the store shows of this host's previous process, or `None` before the first read.
 /// The result is valid only until this process writes its own report.
 fn previous_process(snapshot: &Snapshot) -> Option<PreviousProcess> {
-    let stored = HostReport::stored(snapshot.entries.as_deref()?, &snapshot.about.value);
-    let (stored, session) = (stored.unwrap_or_default(), snapshot.status.session.as_ref());
+    let (entries, own) = (snapshot.entries.as_deref()?, &snapshot.about.value);
     Some(PreviousProcess {
-        is_adopted: session.is_some_and(|session| session.as_str() == stored.session),
-        report: stored.companion,
+        has_reported: entries.reports.iter().any(|(host, _)| host == own),
+        report: HostReport::stored(entries, own).and_then(|stored| stored.companion),
     })
 }
 
-/// Returns the reports of all hosts except `own`: first those of the candidates, then the rest.
-fn other_reports(entries: &GroupRead, own: &str) -> (Vec<HostReport>, Vec<HostReport>) {
+/// Returns what the running daemon of each candidate except `own` has reported, if anything.
+fn candidate_reports(entries: &GroupRead, own: &str) -> Vec<Option<CompanionReport>> {
+    let others = entries.candidates.iter().filter(|host| host.value != own);
+    let reports = others.map(|host| {
+        let report = HostReport::stored(entries, &host.value)?;
+        report
+            .companion
+            .filter(|_| report.session == host.session.as_str())
+    });
+    reports.collect()
+}
+
+/// Returns whether any host except `own` has seen vip-manager.
+fn is_seen_elsewhere(entries: &GroupRead, own: &str) -> bool {
     let hosts = entries.reports.iter().filter(|(host, _)| host != own);
-    let reports = hosts.filter_map(|(host, _)| HostReport::stored(entries, host));
-    reports.partition(|report| {
-        let mut candidates = entries.candidates.iter();
-        candidates.any(|candidate| candidate.session.as_str() == report.session)
-    })
+    let mut reports = hosts.filter_map(|(host, _)| HostReport::stored(entries, host));
+    reports.any(|report| has_seen_vip_manager(&report))
 }
 
 /// Returns whether a host has seen vip-manager. A host that runs 0.9 shows that only by reporting

@@ -7,6 +7,7 @@
 use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 /// Where systemd keeps a link for each running unit. The daemon's sandbox hides other processes,
 /// but not these links.
@@ -18,6 +19,8 @@ pub(crate) struct VipManagerWatch {
     /// The path that last showed that vip-manager was running. It is either the `invocation:`
     /// symlink that systemd keeps for the running unit, or the process's directory in `/proc`.
     last_seen: Option<PathBuf>,
+    /// When the oldest running vip-manager started, if that is known.
+    started_at: Option<SystemTime>,
     pub(crate) is_stopped: bool,
 }
 
@@ -27,6 +30,12 @@ impl VipManagerWatch {
         self.last_seen.is_some() || self.is_stopped
     }
 
+    /// Returns whether vip-manager runs and has started after `file` last changed. May block.
+    pub(crate) fn is_newer_than(&self, file: &Path) -> bool {
+        let times = self.started_at.zip(changed_at(file));
+        times.is_some_and(|(started_at, changed_at)| started_at >= changed_at)
+    }
+
     /// Checks whether vip-manager is running, using the file system below `root`, and returns the
     /// new state. May block.
     pub(crate) fn updated(self, root: &Path) -> Self {
@@ -34,16 +43,52 @@ impl VipManagerWatch {
         let is_enabled = units.is_dir() && root.join(ENABLED_UNIT).is_symlink();
         let entries = [&units, &processes].into_iter().flat_map(fs::read_dir);
         let all = entries.flatten().flatten().map(|entry| entry.path());
-        let mut paths = self.last_seen.clone().into_iter().chain(all);
-        let found = paths.find(|path| match path.starts_with(&units) {
+        let is_running = |path: &PathBuf| match path.starts_with(&units) {
             true => path.to_string_lossy().contains("/invocation:vip-manager") && path.is_symlink(),
             false => is_running_manager(path, &processes.join("self")),
-        });
+        };
+        let start = |path: &PathBuf| match path.starts_with(&units) {
+            true => fs::symlink_metadata(path).ok()?.modified().ok(),
+            false => process_start(path, &processes),
+        };
+        // The oldest process stays the oldest while it runs, which saves a search of `/proc`. A
+        // unit's link does not, because it keeps its name across a restart.
+        let same = self
+            .last_seen
+            .clone()
+            .filter(|path| !path.starts_with(&units));
+        let found = same.filter(is_running);
+        let found = found.or_else(|| all.filter(is_running).min_by_key(start));
         Self {
+            started_at: found.as_ref().and_then(start),
             is_stopped: found.is_none() && (is_enabled || self.last_seen.is_some()),
             last_seen: found.or(self.last_seen),
         }
     }
+}
+
+/// Returns when `file` last changed. Unlike the modification time, this also shows that an older
+/// file was moved into place.
+fn changed_at(file: &Path) -> Option<SystemTime> {
+    let file = fs::metadata(file).ok()?;
+    let (seconds, nanos) = (
+        file.ctime().try_into().ok()?,
+        file.ctime_nsec().try_into().ok()?,
+    );
+    UNIX_EPOCH.checked_add(Duration::new(seconds, nanos))
+}
+
+/// Returns when `process`, a directory in `processes`, started. The result is rounded up.
+fn process_start(process: &Path, processes: &Path) -> Option<SystemTime> {
+    /// The unit of the times in `/proc`.
+    const TICK_MS: u64 = 10;
+    let stat = fs::read_to_string(process.join("stat")).ok()?;
+    // The start time is field 22, counted from boot. Field 2 is the name.
+    let ticks: u64 = stat.rsplit_once(") ")?.1.split(' ').nth(19)?.parse().ok()?;
+    let uptime = fs::read_to_string(processes.join("uptime")).ok()?;
+    let uptime = Duration::try_from_secs_f64(uptime.split(' ').next()?.parse().ok()?).ok()?;
+    let booted_at = SystemTime::now().checked_sub(uptime)?;
+    booted_at.checked_add(Duration::from_millis((ticks + 1) * TICK_MS))
 }
 
 /// Returns whether `process` is a vip-manager that is neither suspended nor dead, and that shares
@@ -101,6 +146,22 @@ mod tests {
         assert!(!host.is_stopped());
         fs::remove_file(link).unwrap();
         assert!(host.is_stopped());
+    }
+
+    #[test]
+    fn vip_manager_is_newer_than_a_file_only_if_it_started_after_the_change() {
+        let mut host = Host::new();
+        let file = host.path("vip.yml");
+        fs::write(&file, "").unwrap();
+        fs::write(host.path("proc/uptime"), "1000.00 0.00").unwrap();
+        for (ticks, is_newer) in [(50_000, false), (100_000, true)] {
+            let stat = format!("7 (vip-manager) S{} {ticks} 0", " 0".repeat(18));
+            fs::write(host.path("proc/7/stat"), stat).unwrap();
+            assert!(!host.is_stopped());
+            assert_eq!(host.watch.is_newer_than(&file), is_newer, "{ticks}");
+        }
+        fs::remove_file(host.path("proc/7/stat")).unwrap();
+        assert!(host.is_stopped() && !host.watch.is_newer_than(&file));
     }
 
     #[test]

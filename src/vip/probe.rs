@@ -143,7 +143,9 @@ impl Manager {
     /// Returns an IP that is reachable on this host, and that the next leader would add: either the
     /// configured VIP, or one of `standby_vips`. Those differ while the VIP is being changed.
     pub(crate) fn conflicting_vip(&self, standby_vips: &[IpAddr]) -> Option<IpAddr> {
-        let mut vips = self.vip.iter().chain(standby_vips).copied();
+        // Name a leftover first, because vip-manager would remove only the configured VIP.
+        let others = standby_vips.iter().filter(|vip| Some(**vip) != self.vip);
+        let mut vips = others.chain(&self.vip).copied();
         vips.find(|vip| !self.is_routed && exposes_address(*vip))
     }
 }

@@ -5,6 +5,7 @@
 //! provider routes it. Finding no vip-manager does not tell these cases apart, because vip-manager
 //! may run in a container. So the daemon assumes vip-manager unless it has evidence to the contrary.
 
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use serde::{Deserialize, Serialize};
@@ -18,6 +19,9 @@ pub(crate) struct CompanionReport {
     pub(crate) vip: Option<IpAddr>,
     /// Whether the daemon has seen vip-manager run, or has found its unit enabled.
     pub(crate) has_seen_vip_manager: bool,
+    /// Whether vip-manager runs and has started after the config file last changed, so that it
+    /// would add `vip` and not a former one.
+    pub(crate) is_vip_manager_current: bool,
     /// Whether `vip` was on the host before the host led. `None` while `vip` is absent, and until
     /// the daemon can tell.
     pub(crate) had_vip_before_leading: Option<bool>,
@@ -38,9 +42,9 @@ pub(crate) struct Sample {
 /// What this host's previous process has left in the store.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct PreviousProcess {
+    /// Whether that process has left any report. Those of 0.9 have no [`CompanionReport`].
+    pub(crate) has_reported: bool,
     pub(crate) report: Option<CompanionReport>,
-    /// Whether this process has adopted that process's session, and so perhaps its lock.
-    pub(crate) is_adopted: bool,
 }
 
 /// Tracks how the VIP that is now on this host got there.
@@ -80,8 +84,9 @@ impl VipOrigin {
                     self.had_vip_before_leading = report.had_vip_before_leading;
                     self.predecessor_saw_vip_manager = report.has_seen_vip_manager;
                 }
-                None if !previous.is_adopted => self.had_vip_before_leading = Some(true),
-                Some(_) | None => {}
+                Some(_) => {}
+                // A report that does not say how the VIP got here may be that of a former leader.
+                None => self.had_vip_before_leading = Some(!previous.has_reported),
             }
         }
         // vip-manager may add the VIP just before the daemon learns that it leads. So a VIP counts
@@ -96,16 +101,44 @@ impl VipOrigin {
 }
 
 /// Returns whether the VIP may stay on this host while another host leads, because the group
-/// evidently does not use vip-manager. `is_seen_elsewhere` says whether another host of the group
-/// has seen vip-manager.
+/// evidently does not use vip-manager. `candidates` has an item for each other candidate, which is
+/// `None` if that host has reported nothing. `is_seen_elsewhere` says whether another host of the
+/// group has seen vip-manager.
 pub(crate) fn may_keep_vip(
     own: &CompanionReport,
+    candidates: &[Option<CompanionReport>],
     has_standby_hook: bool,
     is_seen_elsewhere: bool,
 ) -> bool {
-    (has_standby_hook || own.had_vip_before_leading == Some(true))
-        && !own.has_seen_vip_manager
-        && !is_seen_elsewhere
+    // One host proves nothing: vip-manager may have added the VIP before the daemon first started.
+    let had_vip =
+        |host: &CompanionReport| host.vip == own.vip && host.had_vip_before_leading == Some(true);
+    let is_permanent = had_vip(own) && all_report(candidates, had_vip);
+    (has_standby_hook || is_permanent) && !own.has_seen_vip_manager && !is_seen_elsewhere
+}
+
+/// Returns the IPs that one of the other `candidates` might add as the next leader. `own_vips` are
+/// all that this host's file has named since the daemon started. Those count too, unless every
+/// candidate knows which IP its vip-manager would add.
+pub(crate) fn standby_vips(
+    candidates: &[Option<CompanionReport>],
+    own_vips: &BTreeSet<IpAddr>,
+) -> Vec<IpAddr> {
+    let are_known = all_report(candidates, |host| {
+        host.vip.is_some() && host.is_vip_manager_current
+    });
+    let reported = candidates.iter().flatten().filter_map(|host| host.vip);
+    let assumed = own_vips.iter().copied().filter(|_| !are_known);
+    reported.chain(assumed).collect()
+}
+
+/// Returns whether there are `candidates`, and each has a report that passes `test`.
+fn all_report(
+    candidates: &[Option<CompanionReport>],
+    test: impl Fn(&CompanionReport) -> bool,
+) -> bool {
+    let passes = |host: &Option<CompanionReport>| host.as_ref().is_some_and(&test);
+    !candidates.is_empty() && candidates.iter().all(passes)
 }
 
 #[cfg(test)]
@@ -155,22 +188,71 @@ mod tests {
                 vip: VIP,
                 has_seen_vip_manager: true,
                 had_vip_before_leading: Some(had_vip),
-                conflicting_vip: None,
+                ..CompanionReport::default()
             });
             let previous = PreviousProcess {
+                has_reported: true,
                 report,
-                is_adopted: false,
             };
             let kept = origin(samples, &previous);
             assert_eq!(kept.had_vip_before_leading, Some(had_vip));
             assert!(kept.predecessor_saw_vip_manager);
             assert!(!origin("SsS", &previous).predecessor_saw_vip_manager);
         }
-        let adopted = PreviousProcess {
+    }
+
+    #[test]
+    fn vip_that_is_there_after_an_upgrade_does_not_count_as_permanent() {
+        let older = PreviousProcess {
+            has_reported: true,
             report: None,
-            is_adopted: true,
         };
-        assert_eq!(origin("LSS", &adopted).had_vip_before_leading, Some(false));
+        for samples in ["LSS", "SSS", "NLL"] {
+            let origin = origin(samples, &older);
+            assert_eq!(origin.had_vip_before_leading, Some(false), "{samples}");
+        }
+    }
+
+    #[test]
+    fn vip_is_permanent_only_if_every_other_candidate_had_it_before_leading_too() {
+        let part = |had_vip_before_leading| CompanionReport {
+            vip: VIP,
+            had_vip_before_leading,
+            ..CompanionReport::default()
+        };
+        let own = part(Some(true));
+        for (candidates, expected) in [
+            (vec![Some(own.clone())], true),
+            (vec![], false),
+            (vec![None], false),
+            (vec![Some(part(Some(false)))], false),
+            (vec![Some(own.clone()), Some(part(None))], false),
+        ] {
+            let may_keep = may_keep_vip(&own, &candidates, false, false);
+            assert_eq!(may_keep, expected, "{candidates:?}");
+        }
+    }
+
+    #[test]
+    fn former_vip_counts_until_every_candidate_runs_vip_manager_with_another() {
+        let (former, new) = (VIP.unwrap(), IpAddr::from([192, 0, 2, 2]));
+        let part = |vip, is_vip_manager_current| {
+            Some(CompanionReport {
+                vip,
+                is_vip_manager_current,
+                ..CompanionReport::default()
+            })
+        };
+        for (candidates, counts) in [
+            (vec![part(Some(new), true)], false),
+            (vec![part(Some(new), false)], true),
+            (vec![part(Some(former), true)], true),
+            (vec![part(None, true)], true),
+            (vec![part(Some(new), true), None], true),
+        ] {
+            let vips = standby_vips(&candidates, &BTreeSet::from([former, new]));
+            assert_eq!(vips.contains(&former), counts, "{candidates:?}");
+        }
     }
 
     #[test]
@@ -188,7 +270,8 @@ mod tests {
             (false, true, true, true, false),
         ] {
             let own = part(seen_here, had_vip);
-            assert_eq!(may_keep_vip(&own, has_hook, seen_there), expected);
+            let others = [Some(part(false, true))];
+            assert_eq!(may_keep_vip(&own, &others, has_hook, seen_there), expected);
         }
     }
 }

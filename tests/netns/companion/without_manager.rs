@@ -32,7 +32,7 @@ pub(super) fn trials() -> Vec<Trial> {
             left_behind,
         ),
         (
-            "former_vip_blocks_switchover_only_while_standby_has_it_configured",
+            "former_vip_blocks_switchover_until_it_is_removed",
             false,
             former,
         ),
@@ -73,12 +73,23 @@ fn hooks_move(cluster: &mut Cluster, leader: &str, standby: &str) -> TestResult 
 }
 
 fn permanent(cluster: &mut Cluster, leader: &str, standby: &str) -> TestResult {
-    let namespace = cluster.host(standby)?.namespace();
-    namespace.ip(&["address", "add", &format!("{VIP}/24"), "dev", "eth0"])?;
-    cluster.stop_daemon(standby)?;
-    cluster.start_daemon(standby)?;
+    change_address(cluster, standby, "add")?;
     sleep(REPORT_TIME);
-    assert!(!has_split_brain(cluster, leader));
+    assert!(has_split_brain(cluster, leader), "one host proves nothing");
+    // Give the IP to the other host too while that is a standby.
+    cluster.stop_daemon(leader)?;
+    change_address(cluster, leader, "del")?;
+    cluster.start_daemon(leader)?;
+    sleep(REPORT_TIME);
+    change_address(cluster, leader, "add")?;
+    sleep(REPORT_TIME);
+    assert!(!has_split_brain(cluster, standby));
+    Ok(())
+}
+
+fn change_address(cluster: &Cluster, host: &str, action: &str) -> TestResult {
+    let namespace = cluster.host(host)?.namespace();
+    namespace.ip(&["address", action, &format!("{VIP}/24"), "dev", "eth0"])?;
     Ok(())
 }
 
@@ -98,7 +109,10 @@ fn left_behind(cluster: &mut Cluster, leader: &str, standby: &str) -> TestResult
 fn former(cluster: &mut Cluster, leader: &str, standby: &str) -> TestResult {
     change_vip(cluster, leader)?;
     assert_refused(cluster, standby)?;
+    // A vip-manager that the standby's daemon cannot see may still run with the former VIP.
     change_vip(cluster, standby)?;
+    assert_refused(cluster, standby)?;
+    change_address(cluster, leader, "del")?;
     run(cluster, standby, &["switchover", standby])?;
     Ok(())
 }
