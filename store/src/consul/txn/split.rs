@@ -93,7 +93,8 @@ mod tests {
                 KeyLookup::Refused(failure) => {
                     assert!(key.contains('%') && failure.message.contains(key));
                 }
-                other => assert!(!key.contains('%') && matches!(other, KeyLookup::Key(_))),
+                KeyLookup::Key(_) => assert!(!key.contains('%')),
+                KeyLookup::Missing | KeyLookup::Hidden => panic!("{key} was not read"),
             }
         }
         let are_patronis = client.patroni_keys(&KEYS, GENEROUS).await.unwrap();
