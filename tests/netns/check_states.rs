@@ -198,7 +198,8 @@ fn other_warns(cluster: &mut Cluster, leader: &str, standby: &str) -> Outcome {
     for host in [leader, standby] {
         until_state_only(cluster, host, &["status"], &[&format!("{leader}: {what}")])?;
     }
-    until_output(cluster, leader, &["doctor"], &[&what, "said-warn"])?;
+    until_output(cluster, leader, &["doctor"], &[&what])?;
+    until_output(cluster, leader, &["doctor", "--verbose"], &["said-warn"])?;
     sleep(A_WHILE);
     assert_eq!(cluster.removals(since..Instant::now())?, 0);
     set(cluster, leader, "pass")?;
