@@ -3,7 +3,7 @@
 
 use std::error::Error;
 use std::thread::sleep;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use libtest_mimic::{Failed, Trial};
 use vip_lab::cluster::{Cluster, Program, Setup, VIP};
@@ -66,9 +66,17 @@ fn run_with(has_standby_hook: bool, test: Test) -> Result<(), Failed> {
 
 fn hooks_move(cluster: &mut Cluster, leader: &str, standby: &str) -> TestResult {
     sleep(REPORT_TIME);
-    let start = Instant::now();
     run(cluster, standby, &["switchover", standby])?;
-    cluster.wait_for_successor(start, leader, LIMIT)?;
+    // The hooks send no gratuitous ARP, so a client may keep sending to the old leader.
+    for (host, is_expected) in [(leader, false), (standby, true)] {
+        let namespace = cluster.host(host)?.namespace();
+        until("the hooks to move the VIP", LIMIT, || {
+            match namespace.ip(&["address"]) {
+                Ok(shown) if shown.contains(&format!(" {VIP}/")) == is_expected => Ok(()),
+                other => Err(format!("{host}: {other:?}")),
+            }
+        })?;
+    }
     Ok(())
 }
 
