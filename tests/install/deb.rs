@@ -103,7 +103,7 @@ pub(crate) fn nothing_is_below_usr_local(root: &Root) -> Result<(), String> {
     ))?;
     for line in started
         .lines()
-        .filter(|line| !line.contains("$(systemctl is-active ") && !line.contains("ETCD_DATA_DIR"))
+        .filter(|line| !line.contains("while read -r unit") && !line.contains("ETCD_DATA_DIR"))
     {
         assert!(
             line.starts_with("ExecStart=/usr/bin/vip-elector "),
