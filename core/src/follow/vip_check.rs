@@ -2,7 +2,7 @@
 //! for it, as a server does whose address was entered by mistake. Such a server may drop pings.
 //!
 //! The probes run from the daemon's start, so that a takeover finds their result ready. They end
-//! for good once a member has held the VIP, so that no other machine can block a failover.
+//! permanently once a member has held the VIP, so that no other machine can block a failover.
 
 use crate::election::status::Occupant;
 

@@ -57,8 +57,9 @@ pub struct ProbeRecord {
     pub machines: Option<Vec<[u8; 6]>>,
     /// Whether the service on the VIP responded, or `None` if the service was not probed.
     pub service: Option<Outcome>,
-    /// Whether another machine on this VIP's own network replied. The caller checks that only if
-    /// [`LeaderWatch::needs_neighbours`] asks for it.
+    /// Whether this host has shown that it is connected to this VIP's own network: the gateway
+    /// replied or, without a gateway, both the leader's own IP and a third machine did. The caller
+    /// checks that only if [`LeaderWatch::needs_neighbours`] asks for it.
     pub reaches_neighbour: bool,
 }
 
