@@ -75,7 +75,7 @@ use self::loader::{Mode, load_up_to};
 pub(crate) use self::machine_file::local_file;
 pub(crate) use self::origin::Origin;
 pub use self::peers::Peers;
-pub(crate) use self::port_clash::port_clash;
+pub(crate) use self::port_clash::port_clashes;
 pub use self::probe::{Probe, ProbeTarget};
 pub use self::report::Problems;
 pub(crate) use self::report::{Fault, Problem, Warning, WarningKind, capped};

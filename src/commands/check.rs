@@ -137,7 +137,11 @@ fn describe(cli: &Cli, config: &Config) -> anyhow::Result<String> {
     }
     let mut text = config.describe();
     text.extend(dependencies.iter().map(|one| format!("warning: {one}\n")));
-    text.extend(port_clash(cli, config).map(|clash| format!("warning: {clash}\n")));
+    text.extend(
+        port_clashes(cli, config)
+            .iter()
+            .map(|clash| format!("warning: {clash}\n")),
+    );
     if cli.follows() {
         return Ok(text + &describe_kernel_support(config));
     }
@@ -163,15 +167,15 @@ fn describe(cli: &Cli, config: &Config) -> anyhow::Result<String> {
     Ok(text)
 }
 
-/// Returns a warning if another installed config file uses the same heartbeat port as `config`.
-///
-/// The check is skipped in two cases. A config file outside `/etc` may be meant for another host.
-/// And if the port is set by a flag, the other daemons probably use flags too, so their files would
-/// not show their ports.
-fn port_clash(cli: &Cli, config: &Config) -> Option<String> {
-    let file = std::path::absolute(&config.groups.first()?.file).ok()?;
-    if !file.starts_with("/etc") || cli.flags.get(config::options::PEER_LISTEN.name).is_some() {
-        return None;
+/// Returns a warning for each port of `config` that another installed config file uses too. A
+/// config file outside `/etc` is not checked, because it may be meant for another host.
+fn port_clashes(cli: &Cli, config: &Config) -> Vec<String> {
+    let file = config
+        .groups
+        .first()
+        .map(|group| std::path::absolute(&group.file));
+    if !matches!(file, Some(Ok(file)) if file.starts_with("/etc")) {
+        return Vec::new();
     }
     let (read, networks) = (|path: &Path| file::read(path), config::networks());
     let sources = Sources {
@@ -179,7 +183,7 @@ fn port_clash(cli: &Cli, config: &Config) -> Option<String> {
         networks: &networks,
         ..Sources::of_files(&read)
     };
-    config::port_clash(config, &sources)
+    config::port_clashes(config, &cli.flags, &sources)
 }
 
 /// Fails if every certificate in the store's CA file has expired. The daemon itself would still

@@ -1,12 +1,13 @@
-//! Pure: finds an installed config file whose daemon would use the same heartbeat port as another
-//! daemon on this host.
+//! Pure: finds an installed config file whose daemon would use the same heartbeat port or status
+//! port as another daemon on this host.
 //!
-//! The result is only a warning. The second daemon still starts, without heartbeats, and the other
+//! The result is only a warning. The second daemon still starts, without that port, and the other
 //! file may be unused or get its port from a flag.
 
 use std::net::SocketAddr;
 use std::path::Path;
 
+use super::options::{LISTEN, PEER_LISTEN};
 use super::text::plain;
 use super::{Config, Flags, Sources, load_without_secrets};
 
@@ -17,33 +18,49 @@ const DIRECTORIES: [(&str, bool); 2] = [
     ("/etc/vip-elector/follow", true),
 ];
 
-/// Returns a warning about the first installed config file whose daemon could not open its
-/// heartbeat port alongside the daemon of `config`. Files that fail to load are skipped.
-pub(crate) fn port_clash(config: &Config, sources: &Sources<'_>) -> Option<String> {
-    let own = listen_address(config)?;
+/// Returns a warning for each port that the daemon of `config` shares with the daemon of another
+/// installed config file. Files that fail to load are skipped.
+///
+/// `flags` are those that `config` was loaded with. A port that a flag sets is not checked, because
+/// the other daemons probably use flags too, so their files would not show their ports.
+pub(crate) fn port_clashes(config: &Config, flags: &Flags, sources: &Sources<'_>) -> Vec<String> {
     let installed = DIRECTORIES.into_iter().flat_map(|(directory, follows)| {
         let mut paths = (sources.list)(Path::new(directory)).unwrap_or_default();
         paths.retain(|path| path.extension().is_some_and(|extension| extension == "yml"));
         paths.sort();
         paths.into_iter().map(move |path| (path, follows))
     });
-    let mut others =
+    let others =
         installed.filter(|(path, _)| config.groups.iter().all(|group| group.file != *path));
-    others.find_map(|(path, follows)| {
+    let others = Vec::from_iter(others.filter_map(|(path, follows)| {
         let other = load_without_secrets(&unit_flags(&path, follows), sources).ok()?;
-        let theirs = listen_address(&other)?;
+        (!is_copy(config, &other)).then(|| (plain(&path.display().to_string()), other))
+    }));
+    let heartbeats = others.iter().find_map(|(path, other)| {
+        let own = listen_address(config).filter(|_| flags.get(PEER_LISTEN.name).is_none())?;
+        let theirs = listen_address(other)?;
         // If both files set `machine-file` and have the same heartbeat address, loading the
         // configuration already reports the conflict, so do not warn again.
         let is_reported = config.has_machine_file && other.has_machine_file && own == theirs;
-        (overlap(own, theirs) && !is_reported && !is_copy(config, &other)).then(|| {
+        (overlap(own, theirs) && !is_reported).then(|| {
             format!(
-                "{} also uses UDP port {} for heartbeats; if both daemons run, the second to start gets no \
+                "{path} also uses UDP port {} for heartbeats; if both daemons run, the second to start gets no \
                  heartbeats, which slows its failovers; set a different `peer-listen` port in one of the files",
-                plain(&path.display().to_string()),
                 own.port()
             )
         })
-    })
+    });
+    let status = others.iter().find_map(|(path, other)| {
+        let own = config.listen.filter(|_| flags.get(LISTEN.name).is_none())?;
+        (own.port() != 0 && overlap(own, other.listen?)).then(|| {
+            format!(
+                "{path} also uses TCP port {} for `listen`; if both daemons run, the second to start serves no \
+                 metrics or status page; set a different `listen` port in one of the files",
+                own.port()
+            )
+        })
+    });
+    heartbeats.into_iter().chain(status).collect()
 }
 
 /// Returns the UDP address on which the daemon would listen for heartbeats, if any. In Patroni mode
@@ -125,7 +142,7 @@ mod tests {
             ..Sources::of_files(&read)
         };
         let config = crate::config::load(&Flags::for_file(WEB), &sources).unwrap();
-        port_clash(&config, &sources)
+        port_clashes(&config, &Flags::for_file(WEB), &sources).pop()
     }
 
     #[test]
@@ -140,6 +157,22 @@ mod tests {
             let text = warning(own, MAIL, &file(11, theirs)).unwrap_or_default();
             let expected = format!("{MAIL} also uses UDP port 8547");
             assert!(text.starts_with(&expected), "{own}, {theirs}: {text}");
+        }
+    }
+
+    #[test]
+    fn only_overlapping_status_addresses_cause_warning() {
+        for (own, theirs, clashes) in [
+            ("127.0.0.1:8548", "127.0.0.1:8548", true),
+            ("127.0.0.1:8548", "0.0.0.0:8548", true),
+            ("127.0.0.1:8548", "127.0.0.1:8550", false),
+            ("127.0.0.1:8548", "192.0.2.1:8548", false),
+        ] {
+            let other = file(11, &format!("peer-listen: 8549, listen: '{theirs}'"));
+            let text = warning(&format!("listen: '{own}'"), MAIL, &other);
+            let start = format!("{MAIL} also uses TCP port 8548");
+            let found = text.map(|text| text.starts_with(&start));
+            assert_eq!(found, clashes.then_some(true), "{own}, {theirs}");
         }
     }
 
