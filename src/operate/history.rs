@@ -1,6 +1,8 @@
 //! Driver: implements `history`, which lists recent leader changes. They are read from the store
 //! or, in Patroni mode, from the local daemon.
 
+use std::collections::BTreeMap;
+
 use serde::Serialize;
 use vip_core::election::call::Failure;
 use vip_store::history::{self, Move};
@@ -10,7 +12,7 @@ use super::render::layout::Layout;
 use super::render::table::aligned;
 use super::status::layout;
 use super::text::{one_line, sentence};
-use super::{Error, concurrently, directories, local, pick, runtime, write};
+use super::{Error, MAX_LISTED_GROUPS, concurrently, directories, local, pick, runtime, write};
 use crate::cli::Cli;
 use crate::cli::style::Colour;
 use crate::config::Config;
@@ -60,7 +62,10 @@ pub(crate) fn show_history(sources: &[(Config, &[String])], cli: &Cli) -> Result
             escape_json(&serde_json::to_string_pretty(&Listing { groups }).unwrap_or_default())
                 + "\n"
         }
-        false => Vec::from_iter(groups.iter().map(|group| table(group, layout))).join("\n"),
+        false => match groups.as_slice() {
+            [group] => table(group, layout),
+            groups => timeline(groups, layout),
+        },
     })?;
     error.map_or(Ok(is_whole), Err)
 }
@@ -98,26 +103,113 @@ fn followed(groups: &[&str]) -> Result<Vec<Option<Vec<Move>>>, Error> {
     moves.ok_or_else(|| Error::Refused(why.to_owned()))
 }
 
+/// Formats the history of a single group.
 fn table(history: &GroupMoves<'_>, layout: Layout) -> String {
-    let group = history.group;
-    let row = |moved: &Move| {
-        let at = layout.with_ages(&one_line(&moved.at));
-        let from = one_line(moved.from.as_deref().unwrap_or("-"));
-        ([at, from, one_line(&moved.to), sentence(moved.why())], None)
-    };
-    let body = match history.moves.as_deref() {
-        None => format!(
-            "  the key '{}' contains no valid history; the next leader change overwrites it\n",
-            history::key(group)
-        ),
-        Some([]) if history.is_followed => {
-            "  no leader change since vip-elector started on this host\n".to_owned()
-        }
-        Some([]) => "  no leader change recorded\n".to_owned(),
-        Some(moves) => {
-            let rows = Vec::from_iter(moves.iter().map(row));
+    let body = match history.why_empty() {
+        Some(why) => format!("  {why}\n"),
+        None => {
+            let moves = history.moves.iter().flatten();
+            let rows = Vec::from_iter(moves.map(|moved| (cells(moved, layout), None)));
             aligned(["WHEN", "FROM", "TO", "CAUSE"], &rows, layout)
         }
     };
-    format!("{}\n\n{body}", layout.style.paint(Colour::Bold, group))
+    format!(
+        "{}\n\n{body}",
+        layout.style.paint(Colour::Bold, history.group)
+    )
+}
+
+/// Formats the leader changes of several groups as one table, oldest first, followed by the groups
+/// that have none.
+fn timeline(histories: &[GroupMoves<'_>], layout: Layout) -> String {
+    let (mut moves, mut empty) = (Vec::new(), BTreeMap::<_, Vec<_>>::new());
+    for history in histories {
+        // Each time comes from the clock of that change's new leader. Sort by the latest time so
+        // far, so that a wrong clock cannot reorder the changes of one group.
+        let mut latest = "";
+        for moved in history.moves.iter().flatten() {
+            latest = latest.max(&moved.at);
+            moves.push((latest, history.group, moved));
+        }
+        if let Some(why) = history.why_empty() {
+            empty.entry(why).or_default().push(history.group);
+        }
+    }
+    moves.sort_by_key(|(at, _, _)| *at);
+    let rows = Vec::from_iter(moves.into_iter().map(|(_, group, moved)| {
+        let [at, from, to, cause] = cells(moved, layout);
+        ([at, one_line(group), from, to, cause], None)
+    }));
+    let headings = ["WHEN", "GROUP", "FROM", "TO", "CAUSE"];
+    let table = (!rows.is_empty()).then(|| aligned(headings, &rows, layout));
+    let notes = empty
+        .iter()
+        .map(|(why, groups)| format!("  {}: {why}\n", pick::listed(groups, MAX_LISTED_GROUPS)));
+    Vec::from_iter(table.into_iter().chain(notes)).join("\n")
+}
+
+/// Returns the time, the old leader, the new leader and the cause of a leader change.
+fn cells(moved: &Move, layout: Layout) -> [String; 4] {
+    let at = layout.with_ages(&one_line(&moved.at));
+    let from = one_line(moved.from.as_deref().unwrap_or("-"));
+    [at, from, one_line(&moved.to), sentence(moved.why())]
+}
+
+impl GroupMoves<'_> {
+    /// Returns what to print instead of the leader changes, if there are none.
+    fn why_empty(&self) -> Option<String> {
+        Some(match self.moves.as_deref() {
+            None => format!(
+                "the key '{}' contains no valid history; the next leader change overwrites it",
+                history::key(self.group)
+            ),
+            Some([]) if self.is_followed => {
+                "no leader change since vip-elector started on this host".to_owned()
+            }
+            Some([]) => "no leader change recorded".to_owned(),
+            Some(_) => return None,
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cli::style::Style;
+
+    #[test]
+    fn timeline_interleaves_groups_and_keeps_order_within_each() {
+        let history = |group, moves: &[(u8, &str)]| GroupMoves {
+            group,
+            moves: Some(Vec::from_iter(moves.iter().map(|(second, to)| Move {
+                at: format!("2026-11-22T12:00:0{second}.000Z"),
+                from: None,
+                to: (*to).to_owned(),
+                cause: None,
+            }))),
+            is_followed: false,
+        };
+        let histories = [
+            history("vip/web", &[(1, "a"), (5, "c"), (4, "d")]),
+            history("vip/db", &[]),
+            history("vip/dns", &[(2, "b"), (7, "e")]),
+        ];
+        let text = timeline(&histories, Style::Plain.into());
+        let rows = text.lines().skip(1).take(5).map(|line| {
+            let words = Vec::from_iter(line.split_whitespace());
+            format!("{} {}", words[1], words[3])
+        });
+        let expected = [
+            "vip/web a",
+            "vip/dns b",
+            "vip/web c",
+            "vip/web d",
+            "vip/dns e",
+        ];
+        assert_eq!(Vec::from_iter(rows), expected, "{text}");
+        assert!(
+            text.ends_with("\n\n  vip/db: no leader change recorded\n"),
+            "{text}"
+        );
+    }
 }
