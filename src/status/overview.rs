@@ -61,6 +61,10 @@ pub(crate) struct GroupLine {
     pub state: State,
     /// The group's most severe problem, if any.
     pub problem: Option<Problem>,
+    /// What is wrong with single hosts in this group, each as "HOST: reason". Omits what `problem`
+    /// already says.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub host_problems: Vec<String>,
 }
 
 /// A group's leader and VIPs, as the status page shows them.
@@ -91,7 +95,9 @@ pub(crate) struct HostLine {
     pub vouches: usize,
     pub drained: usize,
     pub out: usize,
-    /// Why the host cannot lead, for the first group in which a reason is known.
+    /// The number of groups that the host leads or could lead, although its health check fails.
+    pub failing: usize,
+    /// Why the host cannot lead, if that is the same in all groups.
     pub why: Option<String>,
 }
 
@@ -131,7 +137,10 @@ pub(crate) struct HostDetails {
     /// True if the host may have had its role for longer than `since` suggests, because `since` is
     /// only when we first observed the role.
     pub longer: bool,
-    /// Why the host cannot lead. `None` if the page already shows that as a problem or a note.
+    /// Whether the host leads or could lead, although its health check fails.
+    pub failing: bool,
+    /// Why the host cannot lead, or why its check fails. `None` if the page already shows that as a
+    /// problem or a note.
     pub why: Option<String>,
 }
 
@@ -205,9 +214,10 @@ impl LastSummary {
 impl Summary {
     fn of(groups: &[watch::Receiver<Snapshot>], context: &PageContext) -> Self {
         let (mut lines, mut hosts) = (Vec::new(), BTreeMap::new());
+        let mut host_problems = Vec::new();
         for group in groups.iter().map(watch::Receiver::borrow) {
             if groups.len() > 1 {
-                count(&mut hosts, &group, context);
+                host_problems.push(count(&mut hosts, &group, context));
             }
             let verdict = context.verdict(&group);
             lines.push(GroupLine {
@@ -215,7 +225,22 @@ impl Summary {
                 lead: Lead::of(&group),
                 state: verdict.state,
                 problem: verdict.reasons.first().map(Problem::from),
+                host_problems: Vec::new(),
             });
+        }
+        for host in hosts.values_mut().filter(|host| host.out == groups.len()) {
+            let mut reasons = host_problems.iter().map(|all| all.get(&host.host));
+            let first = reasons.next().flatten();
+            host.why = first.filter(|_| reasons.all(|why| why == first)).cloned();
+        }
+        for (line, problems) in lines.iter_mut().zip(host_problems) {
+            let is_shown = |(host, why): &(String, String)| {
+                let mut of_group = line.problem.iter();
+                of_group.any(|problem| problem.what.contains(host) && problem.what.contains(why))
+                    || hosts.get(host).is_some_and(|host| host.why.is_some())
+            };
+            let new = problems.into_iter().filter(|problem| !is_shown(problem));
+            line.host_problems = new.map(|(host, why)| format!("{host}: {why}")).collect();
         }
         Self {
             groups: lines,
@@ -228,22 +253,30 @@ fn shared<S: Serializer>(summary: &Option<Arc<Summary>>, to: S) -> Result<S::Ok,
     summary.as_deref().serialize(to)
 }
 
-/// Adds each host's role in `group` to the per-host counts in `hosts`.
-fn count(hosts: &mut BTreeMap<String, HostLine>, group: &Snapshot, context: &PageContext) {
+/// Adds each host's role in `group` to the per-host counts in `hosts`. Returns the hosts' problems
+/// in this group, by host name.
+fn count(
+    hosts: &mut BTreeMap<String, HostLine>,
+    group: &Snapshot,
+    context: &PageContext,
+) -> BTreeMap<String, String> {
+    let mut problems = BTreeMap::new();
     for (host, seen) in context.hosts(group) {
-        let line = hosts.entry(host.to_owned()).or_default();
+        let (line, part) = (hosts.entry(host.to_owned()).or_default(), part_of(seen));
         host.clone_into(&mut line.host);
-        match part_of(seen) {
+        match part {
             HostState::Leads => line.leads += 1,
             HostState::Ready => line.ready += 1,
             HostState::Vouches => line.vouches += 1,
             HostState::Drained => line.drained += 1,
             HostState::Out => line.out += 1,
         }
-        if part_of(seen) == HostState::Out && line.why.is_none() {
-            line.why = context.unfit_reason(group, host);
+        if let Some(why) = context.problem(group, host, part) {
+            line.failing += usize::from(part != HostState::Out);
+            problems.insert(host.to_owned(), why);
         }
     }
+    problems
 }
 
 impl Lead {
@@ -280,14 +313,13 @@ impl Details {
                 Some(seen) => (Some(rfc3339(seen.since)), seen.already),
                 None => (None, false),
             };
-            let why = context
-                .unfit_reason(group, host)
-                .filter(|_| part == HostState::Out);
+            let why = context.problem(group, host, part);
             HostDetails {
                 host: host.to_owned(),
                 part,
                 since,
                 longer,
+                failing: why.is_some() && part != HostState::Out,
                 why: why.filter(|why| !shown.has(why)),
             }
         });

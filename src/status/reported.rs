@@ -1,7 +1,10 @@
 //! Pure: the states, such as "drained", that a host reports to other processes. Each is sent both
 //! as a code and as a sentence.
 
+use serde::{Deserialize, Serialize};
 use vip_core::election::target::Blocker;
+use vip_store::reason::NotLeadingReason;
+use vip_store::text::{cut, printable};
 
 /// A state of a host that a command or the verdict acts on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -84,6 +87,43 @@ impl From<String> for Statement {
         Self {
             text,
             states: Vec::new(),
+        }
+    }
+}
+
+/// The maximum length of a reason in a report, in characters.
+const MAX_REASON: usize = 500;
+
+/// Why a host cannot lead a group, as the host writes it into its report for that group.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case", default)]
+pub(crate) struct ReportedReason {
+    why: String,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    codes: Vec<String>,
+    since: String,
+    /// The ID of the writer's session, if it has one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) session: Option<String>,
+}
+
+impl ReportedReason {
+    pub(crate) fn new(reason: NotLeadingReason, session: Option<String>) -> Self {
+        Self {
+            why: cut(&reason.why, MAX_REASON),
+            codes: reason.codes,
+            since: reason.since,
+            session,
+        }
+    }
+
+    /// Returns the reason in a form that is safe to show.
+    pub(crate) fn read(self) -> NotLeadingReason {
+        let line = |text: &str| cut(&printable(text), MAX_REASON);
+        NotLeadingReason {
+            why: line(&self.why),
+            codes: self.codes,
+            since: line(&self.since),
         }
     }
 }

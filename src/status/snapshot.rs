@@ -7,6 +7,7 @@ mod addresses;
 mod follow;
 mod hooks;
 mod report;
+mod shared_report;
 mod store_notice;
 mod update;
 mod verdict;
@@ -136,7 +137,7 @@ pub struct Snapshot {
     why_not: Option<String>,
     /// The state of the lock at the last read from the store. `entries` is the last read of the
     /// keys below the lock's key.
-    lock: Option<LockState>,
+    pub(super) lock: Option<LockState>,
     pub(crate) entries: Option<Arc<GroupRead>>,
     /// The network reports of the other hosts, parsed from `entries`. They are cached because every
     /// status change needs them.

@@ -350,3 +350,44 @@ fn hosts_renew_unchanged_reports_together() {
     assert_eq!(written_at([1045, 1060, 1015]), [1045, 1060, 1000]);
     assert_eq!(written_at([1075, 1075, 1030]), [1045, 1060, 1030]);
 }
+
+/// Lets the health check of `b` fail, so that it is no longer a candidate.
+fn make_unfit(site: &mut Site) {
+    (site.b.status.health, site.b.status.candidate) = (Health::Bad("port closed".into()), false);
+    site.missing_keys.push("candidates/b");
+    site.codes();
+}
+
+#[test]
+fn unfit_host_changes_only_the_reason_in_its_report() {
+    for has_leader in [true, false] {
+        let mut site = Site::new();
+        site.codes();
+        let before = site.keys["reports/b"].clone();
+        site.has_leader = has_leader;
+        hook_has_failed(&mut site.b);
+        make_unfit(&mut site);
+        let mut report = site.keys["reports/b"].clone();
+        let reason = report.as_object_mut().unwrap().remove("not-leading");
+        assert_eq!(reason.unwrap()["why"], "port closed");
+        assert_eq!(report, before);
+
+        (site.b.status.health, site.b.status.candidate) = (Health::Good, true);
+        site.missing_keys.clear();
+        site.codes();
+        assert_eq!(site.keys["reports/b"].get("not-leading"), None);
+    }
+}
+
+#[test]
+fn unfit_host_writes_first_report_only_below_a_key_that_lists_it() {
+    let mut site = Site::new();
+    make_unfit(&mut site);
+    assert_eq!(site.keys.get("reports/b"), None);
+    site.keys.insert("hosts/b".to_owned(), json!({}));
+    site.codes();
+    let report = &site.keys["reports/b"];
+    assert_eq!(report["not-leading"]["why"], "port closed");
+    // Version 0.9 ignores a report that does not name a candidate's session.
+    assert_eq!(report["session"], "");
+}

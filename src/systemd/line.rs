@@ -72,7 +72,8 @@ fn one(report: &GroupReport) -> String {
     }
 }
 
-/// Formats the status of several groups: for each role, the groups' names or their count.
+/// Formats the status of several groups: for each role, the groups' names or their count, and then
+/// those of the groups whose health check fails on this host.
 fn many(groups: &[GroupReport]) -> String {
     let order = [
         (Role::Leader, "leader of"),
@@ -81,15 +82,21 @@ fn many(groups: &[GroupReport]) -> String {
         (Role::Resigning, "stepping down from"),
         (Role::Stopped, "out of"),
     ];
-    let parts = order.iter().filter_map(|(role, label)| {
-        let named = groups.iter().filter(|group| group.role == *role);
+    let part = |label: &str, is_in: &dyn Fn(&GroupReport) -> bool| {
+        let named = groups.iter().filter(|group| is_in(group));
         let names: Vec<&str> = named.map(|group| group.group.as_str()).collect();
         let listed = match groups.len() {
             0..=MAX_NAMED => names.join(", "),
             _ => names.len().to_string(),
         };
         (!names.is_empty()).then(|| format!("{label} {listed}"))
+    };
+    let unhealthy = part("unhealthy in", &|group| {
+        group.healthy == Some(false) && !group.drained
     });
+    let roles = order.iter();
+    let roles = roles.filter_map(|(role, label)| part(label, &|group| group.role == *role));
+    let parts = roles.chain(unhealthy);
     parts.collect::<Vec<_>>().join("; ")
 }
 
@@ -193,12 +200,17 @@ mod tests {
 
     #[test]
     fn status_line_lists_or_counts_groups_by_role() {
-        let groups = [
+        let mut groups = [
             report("a", Role::Standby, Some("web2 leads")),
             report("b", Role::Leader, None),
             report("c", Role::Leader, None),
         ];
         assert_eq!(line(&groups), "leader of b, c; standby of a");
+        groups[0].healthy = Some(false);
+        assert_eq!(
+            line(&groups),
+            "leader of b, c; standby of a; unhealthy in a"
+        );
         assert_eq!(line(&[]), "no group yet");
         let mut many = vec![report("a", Role::Standby, Some("web2 leads")); 100];
         many.push(report("b", Role::Leader, None));

@@ -16,7 +16,7 @@ use vip_core::election::session_record::PreviousSession;
 use vip_core::election::voters::MachineId;
 
 use crate::Store;
-use crate::reason::NotLeadingReason;
+use crate::reason::ReasonSource;
 
 /// A daemon's connection to its store. Clones share the same connection.
 pub trait Connection: Clone + Send + Sync + 'static {
@@ -164,9 +164,6 @@ impl BindingSettings {
             && *machine == theirs.machine
     }
 }
-
-/// A callback that returns why this host currently cannot lead; `None` if it can.
-pub type ReasonSource = Arc<dyn Fn() -> Option<NotLeadingReason> + Send + Sync>;
 
 /// The information that a group publishes to the other hosts, in addition to its
 /// [`BindingSettings`].

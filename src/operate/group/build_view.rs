@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use vip_core::election::candidate::{Demotion, GroupRead, differ, is_demoted};
+use vip_core::election::candidate::{Demotion, GroupRead, differ};
 use vip_core::election::lock::LockState;
 use vip_core::election::session::SessionId;
 use vip_core::election::voters::Voters;
@@ -17,6 +17,7 @@ use super::last_move;
 use super::remarks::{session_faults, why_not_leader};
 use super::view::{GroupView, HostRole, HostView, Lock};
 use crate::operate::text::{named, one_line, sentence, since_when, timestamp, with};
+use crate::status::host_health::why_failing;
 use crate::status::leader::{HostEvidence, Viewer, current_leader};
 use crate::status::reported::{Reported, Statement};
 use crate::status::since::Since;
@@ -38,7 +39,7 @@ pub fn build_view(
     servers: Option<&Result<StoreHealth, String>>,
     (ttl, at): (Duration, u64),
 ) -> GroupView {
-    let parts = host_data(group, &data);
+    let parts = host_data(group, &data, at);
     let state = &data.lock;
     let (lock, written) = match state {
         LockState::Held { value, .. } => (Lock::Held, Some(one_line(value))),
@@ -426,11 +427,10 @@ fn health(
     match role {
         _ if part.alive == Some(false) => plain(false, "no response from its daemon"),
         HostRole::Leader if part.is_off() && daemon.is_none() => plain(true, HEALTH_UNKNOWN),
-        _ if part.candidate.is_some_and(is_demoted) => {
-            let report = HostReport::stored(&data.entries, value);
-            plain(true, &sentence(HostReport::why_failing(report.as_ref())))
+        HostRole::Leader | HostRole::Candidate => {
+            let failing = why_failing(&data.lock, &data.entries, value);
+            plain(true, &sentence(failing.as_deref().unwrap_or("healthy")))
         }
-        HostRole::Leader | HostRole::Candidate => plain(true, "healthy"),
         HostRole::Witness => plain(true, WITNESS_HEALTH),
         HostRole::Standby | HostRole::Absent | HostRole::Missing => {
             (false, why_unfit(part, role, check_id, daemon))
@@ -456,7 +456,7 @@ fn why_unfit(
         return Statement::read(&sentence(why), why_codes);
     }
     let why = match (&part.why_not_leading, role, part.alive) {
-        (Some(word), _, Some(true)) => {
+        (Some(word), _, _) => {
             let text = since_when(&sentence(&word.why), &word.since);
             return Statement::read(&text, &word.codes);
         }

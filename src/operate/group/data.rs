@@ -12,6 +12,8 @@ use vip_store::reason::NotLeadingReason;
 use vip_store::session_name::value_of;
 
 use crate::status::GroupReport;
+use crate::status::host_health::{DaemonSigns, reported_reason, why_unfit};
+use crate::status::reported::ReportedReason;
 
 /// Everything that was read about one group.
 #[derive(Clone, Debug)]
@@ -65,7 +67,7 @@ pub(crate) struct HostData {
     /// Whether the daemon's liveness check passes; `None` if it has no registered service.
     pub(crate) alive: Option<bool>,
     pub(crate) leads_since: Option<String>,
-    /// The reason for not leading that the host's daemon has published.
+    /// Why the host cannot lead this group, if its daemon runs and has published a reason.
     pub(crate) why_not_leading: Option<NotLeadingReason>,
     pub(crate) drained: bool,
     /// Whether the host is on the group's list of known hosts, where it stays while it is offline.
@@ -96,10 +98,33 @@ impl HostData {
             self.sessions.push((entry.session.clone(), node));
         }
     }
+
+    /// Replaces the reason from the daemon record with the one that the host has `reported` for
+    /// this group, if that one is current.
+    ///
+    /// Also records the session that the report names. An unfit host has no entry that would, and
+    /// the session's name may refer to another group of the same process.
+    fn record_report(&mut self, reported: Option<ReportedReason>, data: &GroupData) {
+        let named = reported.as_ref().and_then(|one| one.session.as_deref());
+        let mut all = data.known_sessions();
+        let session = all.find(|session| Some(session.id.as_str()) == named);
+        if let Some(session) = session.filter(|_| self.sessions.is_empty()) {
+            let node = self.node.get_or_insert_with(|| session.node.clone());
+            self.sessions.push((session.id.clone(), Some(node.clone())));
+        }
+        let sees_sessions = data.known_sessions().next().is_some();
+        let daemon = DaemonSigns {
+            is_alive: self.alive,
+            reason: self.why_not_leading.as_ref(),
+            has_session: (named.is_some() && sees_sessions).then_some(session.is_some()),
+        };
+        self.why_not_leading = why_unfit(reported, daemon);
+    }
 }
 
-/// Returns the data of each host in a group, by host name (trigger value).
-pub(crate) fn host_data(group: &str, data: &GroupData) -> BTreeMap<String, HostData> {
+/// Returns the data of each host in a group, by host name (trigger value). `at` is the current Unix
+/// time.
+pub(crate) fn host_data(group: &str, data: &GroupData, at: u64) -> BTreeMap<String, HostData> {
     let mut host_data: BTreeMap<String, HostData> = BTreeMap::new();
     for session in data.known_sessions() {
         if let Some(value) = value_of(group, &session.name) {
@@ -159,10 +184,12 @@ pub(crate) fn host_data(group: &str, data: &GroupData) -> BTreeMap<String, HostD
             let is_same_node = part
                 .node
                 .as_ref()
-                .map_or(part.is_known, |node| *node == service.node);
+                .map_or(part.is_known || part.is_member, |node| {
+                    *node == service.node
+                });
             service.host() == Some(value) && is_same_node
         });
-        let shared = shared.max_by_key(|service| service.alive);
+        let shared = shared.max_by_key(|service| (service.alive, service.not_leading.is_some()));
         if let Some(service) = shared {
             part.alive = Some(service.alive);
             part.why_not_leading = service.not_leading.clone();
@@ -176,6 +203,7 @@ pub(crate) fn host_data(group: &str, data: &GroupData) -> BTreeMap<String, HostD
     }
     for (value, part) in &mut host_data {
         part.drained |= data.host_drains.contains_key(value);
+        part.record_report(reported_reason(&data.entries, value, at), data);
     }
     host_data
 }

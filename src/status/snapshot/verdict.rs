@@ -1,9 +1,7 @@
-//! Pure: collects the daemon's inputs for a group's verdict, and builds the report that this host
-//! shares through the store.
+//! Pure: collects the daemon's inputs for a group's verdict.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
-use std::sync::Arc;
 use std::time::Duration;
 
 use vip_base::lock::lock;
@@ -17,7 +15,6 @@ use vip_core::election::time::Timestamp;
 use vip_core::election::voters::UNLISTED_WAIT;
 use vip_core::follow::Seen;
 use vip_core::vip::leader_watch::Answerer;
-use vip_store::entries::MAX_REPORT;
 use vip_store::text::shell_word;
 
 use super::Snapshot;
@@ -192,80 +189,14 @@ impl Snapshot {
         self.status.problem.is_none() && (is_standby || self.leader() == Some(host))
     }
 
-    /// Returns this host's status report as JSON, if it is time to write it to the store for the
-    /// other hosts to read.
-    ///
-    /// That is the case if its content has changed. An unchanged report is also rewritten
-    /// periodically, because readers distrust an old one.
-    pub(crate) fn report_to_write(&self, now: Timestamp, checks: &Checks) -> Option<Vec<u8>> {
-        // The report is stored below the trigger key, which could be another program's. So write
-        // only once the group has a leader and this host is the leader, a candidate or a witness.
-        let entries = self.leader().and(self.entries.as_deref())?;
-        let mut live = entries.candidates.iter().chain(&entries.witnesses);
-        let takes_part = self.status.session.as_ref().is_some_and(|session| {
-            self.role == Role::Leader || live.any(|host| host.session == *session)
-        });
-        let stored = HostReport::stored(entries, &self.about.value);
-        // A drained or unfit host normally writes no report. The exception is to announce that
-        // vip-manager has left the VIP on this host, or to withdraw that announcement.
-        //
-        // A mistyped trigger key could belong to another program, whose keys we must not touch. So
-        // write only if the store shows that this host has been in the group before, by an earlier
-        // report or by a key below `hosts/`.
-        let has_stray_vip = self.stray_vip(checks).is_some();
-        let must_update =
-            |stored: &HostReport| has_stray_vip || stray_vip::reasons_in(stored).next().is_some();
-        let is_known = entries
-            .known
-            .iter()
-            .any(|host| host.value == self.about.value);
-        if !takes_part
-            && !stored
-                .as_ref()
-                .map_or(has_stray_vip && is_known, must_update)
-        {
-            return None;
-        }
-        let stored = stored.unwrap_or_default();
-        let renewal = match has_stray_vip {
-            true => stray_vip::RENEWAL_SECS,
-            false => HostReport::RENEWED,
-        };
-        let daemon = self.own_report(now, checks);
-        let reasons = verdict::reasons_to_share(wording::store(), &daemon);
-        let mut report = daemon.host_report?;
-        (report.server_faults, report.passes_checks) = (None, false);
-        (report.longest_pause_ms, report.lasting) = (None, None);
-        (report.reasons, report.address_answers) = (reasons, false);
-        report.at = Some(checks.at);
-        report.removed.clear();
-        report.dead_link = None;
-        loop {
-            let content = serde_json::to_vec(&report).ok()?;
-            if content.len() <= MAX_REPORT {
-                let is_due = stored
-                    .at
-                    .is_none_or(|at| needs_renewal(at, checks.at, renewal, entries));
-                return (is_due
-                    || report
-                        != HostReport {
-                            at: report.at,
-                            ..stored
-                        })
-                .then_some(content);
-            }
-            report.reasons.pop()?;
-        }
-    }
-
     /// Returns the VIP if vip-manager has left it on this host. Checks again that another host
     /// leads, because the leader may have changed since `checks` was updated.
-    fn stray_vip(&self, checks: &Checks) -> Option<IpAddr> {
+    pub(super) fn stray_vip(&self, checks: &Checks) -> Option<IpAddr> {
         let vip = checks.stray_vips.get(&self.about.group)?;
         self.is_led_elsewhere().then_some(*vip)
     }
 
-    fn own_report(&self, now: Timestamp, checks: &Checks) -> GroupReport {
+    pub(super) fn own_report(&self, now: Timestamp, checks: &Checks) -> GroupReport {
         let mut report = self.plain_report(now);
         let machine = checks.machine.map(|id| id.to_string());
         let same_name_entry = machine.as_deref().and_then(|own| self.same_name_entry(own));
@@ -336,6 +267,7 @@ impl Snapshot {
             reasons,
             unchecked,
             failing,
+            not_leading: None,
             notes: checks.unread_files.clone(),
             warning: checks.warnings.get(&report.group).cloned(),
             address_answers: self.status.address_answers == Some(true)
@@ -523,23 +455,6 @@ impl Snapshot {
             .map(|reason| reason.if_lost(self.leader()))
             .collect()
     }
-}
-
-/// Returns whether an unchanged report from the time `written_at` is to be rewritten at `now`. All
-/// values are in seconds.
-///
-/// That is so after `interval`, or after half of it if another host has renewed its report since.
-/// The hosts of a group therefore renew together. Every write makes each host reread the group, but
-/// one read covers all writes that arrive close together.
-fn needs_renewal(written_at: u64, now: u64, interval: u64, entries: &GroupRead) -> bool {
-    let age = written_at.abs_diff(now);
-    let is_renewed = |(_, content): &(_, Arc<[u8]>)| {
-        let at = serde_json::from_slice::<HostReport>(content)
-            .ok()
-            .and_then(|report| report.at);
-        at.is_some_and(|at| at.saturating_sub(written_at) >= interval / 2)
-    };
-    age >= interval || age >= interval / 2 && entries.reports.iter().any(is_renewed)
 }
 
 fn is_refusal(problem: &StoreProblem) -> bool {

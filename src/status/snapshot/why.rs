@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use vip_base::calendar::rfc3339;
+use vip_core::election::health::Health;
 use vip_core::election::status::{LockDelay, NoVotersReason, VoterSupport};
 use vip_core::election::time::Timestamp;
 use vip_store::reason::NotLeadingReason;
@@ -38,6 +39,14 @@ impl Snapshot {
         self.failed.clone().or_else(|| reason().map(describe))
     }
 
+    /// Returns why this host's health check fails, if it does.
+    pub(in crate::status) fn failing_check(&self) -> Option<String> {
+        match &self.status.health {
+            Health::Failing { reason, .. } | Health::Bad(reason) => Some(reason.to_string()),
+            Health::Unknown | Health::Good | Health::Stale | Health::Drained => None,
+        }
+    }
+
     /// Returns how much longer this host waits out the previous leader's lock-delay before it tries
     /// to take the lock. `None` if it is not waiting for that.
     pub(crate) fn lock_delay_left(&self, now: Timestamp) -> Option<Duration> {
@@ -59,9 +68,9 @@ impl Snapshot {
         }
     }
 
-    /// Returns why this host cannot lead, for publication in Consul's service metadata or below
-    /// etcd's `vip-elector/daemons/`. A health check's output is omitted, because more clients can
-    /// read those places than the group's own keys.
+    /// Returns why this host cannot lead, for publication in its report and its daemon record. A
+    /// health check's output is omitted, because more clients can read the daemon record than the
+    /// group's own keys.
     pub fn public_reason(&self) -> Option<NotLeadingReason> {
         Some(NotLeadingReason {
             why: self

@@ -18,7 +18,7 @@ use super::links::Links;
 use super::network::NetworkReport;
 use super::servers::{Running, ServerFaults};
 use super::value::Reason;
-use crate::status::reported::Statement;
+use crate::status::reported::{ReportedReason, Statement};
 use crate::status::{GroupReport, Role};
 use crate::wording::{self, Wording};
 
@@ -124,6 +124,10 @@ pub struct HostReport {
     /// store sooner than this report.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) failing: Option<String>,
+    /// Why the host cannot lead this group. Unlike the other fields, this one does not depend on
+    /// `session`; see [`crate::status::host_health`]. Only written to the store.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) not_leading: Option<ReportedReason>,
     /// The warning of the host's Consul check, if the warning does not cause a failover.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) warning: Option<String>,
@@ -336,7 +340,7 @@ impl HostReport {
     /// The age in seconds at which a host rewrites its report in the store even if nothing has
     /// changed. Other hosts consider a report stale after `OUTDATED` seconds.
     pub(crate) const RENEWED: u64 = 60;
-    pub(super) const OUTDATED: u64 = 150;
+    pub(crate) const OUTDATED: u64 = 150;
 
     /// Returns why a host's health check fails according to its `report`, or a generic message if
     /// the report gives no reason.

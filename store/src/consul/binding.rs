@@ -5,7 +5,7 @@ mod liveness;
 mod membership;
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex};
+use std::sync::Mutex;
 use std::time::Duration;
 
 use tokio::time::Instant;
@@ -51,7 +51,9 @@ impl ConsulGroup {
     pub fn new(client: Client, settings: BindingSettings, published: Published) -> Self {
         let liveness = Liveness::of(&settings);
         if let Some(liveness) = &liveness {
-            liveness.add_reason_source(Arc::clone(&published.reason));
+            liveness
+                .reason_sources
+                .add(&settings.key, &published.reason);
         }
         Self {
             client,
@@ -240,13 +242,15 @@ impl crate::Group for ConsulGroup {
 
     fn add_to_class(&self, other: &Self) {
         if let Some(liveness) = &self.liveness {
-            liveness.add_reason_source(Arc::clone(&other.published.reason));
+            liveness
+                .reason_sources
+                .add(&other.settings.key, &other.published.reason);
         }
     }
 
     fn remove_from_class(&self, other: &Self) {
         if let Some(liveness) = &self.liveness {
-            liveness.remove_reason_source(&other.published.reason);
+            liveness.reason_sources.remove(&other.published.reason);
         }
     }
 }

@@ -1,10 +1,8 @@
 //! Driver: holds one group's settings, and executes its session calls on etcd, where a session is
 //! an etcd lease.
 
-use std::sync::Arc;
 use std::time::Duration;
 
-use vip_base::lock::lock;
 use vip_core::election::call::{Answer, Call, Change, FailureKind};
 
 use super::client::Client;
@@ -129,14 +127,15 @@ impl Group for EtcdGroup {
 
     fn add_to_class(&self, other: &Self) {
         if let Some(liveness) = &self.liveness {
-            lock(&liveness.reason_sources).push(Arc::clone(&other.published.reason));
+            liveness
+                .reason_sources
+                .add(&other.settings.key, &other.published.reason);
         }
     }
 
     fn remove_from_class(&self, other: &Self) {
         if let Some(liveness) = &self.liveness {
-            lock(&liveness.reason_sources)
-                .retain(|known| !Arc::ptr_eq(known, &other.published.reason));
+            liveness.reason_sources.remove(&other.published.reason);
         }
     }
 }

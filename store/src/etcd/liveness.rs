@@ -5,7 +5,7 @@
 //! of the same TTL, because a host may have no session.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Mutex;
 use std::time::{Duration, SystemTime};
 
 use futures_util::future::{join, join_all};
@@ -19,9 +19,9 @@ use super::client::Client;
 use super::seen::Keys;
 use super::txn::{LeaseId, Op, Txn};
 use crate::admin::{Instance, LIVENESS_SERVICE};
-use crate::connection::{BindingSettings, ReasonSource};
+use crate::connection::BindingSettings;
 use crate::deadline::Deadline;
-use crate::reason::{self, NotLeadingReason};
+use crate::reason::{self, NotLeadingReason, ReasonSource, ReasonSources};
 use crate::text::{cut, printable};
 
 /// The prefix of the keys in which daemons publish their status. It is followed by the trigger key
@@ -44,7 +44,7 @@ pub(super) struct Liveness {
     /// `ttl`. So `pass` renews them in between. If the election has not asked for `session_ttl`,
     /// the lease is removed from this map and left to expire.
     sessions: Mutex<BTreeMap<LeaseId, Instant>>,
-    pub(super) reason_sources: Mutex<Vec<ReasonSource>>,
+    pub(super) reason_sources: ReasonSources,
     /// The etcd lease of the status key, and the record that was last written to the key.
     written: Mutex<Option<(LeaseId, Record)>>,
     /// The reason for not leading that was last published, and when it was written.
@@ -66,12 +66,14 @@ struct Record {
 impl Liveness {
     /// Returns `None` if the group has no liveness check.
     pub(super) fn of(settings: &BindingSettings, reason: &ReasonSource) -> Option<Self> {
+        let reason_sources = ReasonSources::default();
+        reason_sources.add(&settings.key, reason);
         Some(Self {
             key: format!("{DAEMONS}{}/{}", settings.key, settings.value),
             ttl: settings.liveness_ttl?,
             session_ttl: settings.ttl,
             sessions: Mutex::default(),
-            reason_sources: Mutex::new(vec![Arc::clone(reason)]),
+            reason_sources,
             written: Mutex::default(),
             published: Mutex::new((None, Instant::now())),
         })
@@ -156,9 +158,7 @@ impl Liveness {
         leads: Option<bool>,
         deadline: Deadline,
     ) -> Result<(), Failure> {
-        let reason = lock(&self.reason_sources)
-            .iter()
-            .find_map(|reason| reason());
+        let reason = self.reason_sources.reason();
         let (why, since) = reason
             .clone()
             .map(|reason| (cut(&reason.why, MAX_REASON), reason.since))

@@ -6,7 +6,7 @@ use serde_json::Value;
 use tokio::sync::watch;
 use vip_base::clock;
 use vip_core::election::call::Answer;
-use vip_core::election::candidate::{Candidate, GroupRead};
+use vip_core::election::candidate::{Candidate, GroupRead, KnownHost};
 use vip_core::election::health::Health;
 use vip_core::election::lock::{LockRead, LockState};
 use vip_core::election::status::{StoreOperation, StoreProblem, Unanswered};
@@ -170,6 +170,54 @@ fn overview_lists_all_hosts_of_group() {
         problem_texts(&group["verdict"]["notes"]),
         ["web4 is drained", "web3 cannot lead: the disk is full"]
     );
+}
+
+#[test]
+fn overview_shows_each_check_failure_under_its_group() {
+    let group = |key: &str, ready: &[&str], report: Value| {
+        let (mut group, mut read) = (led(key, &["web1", "web2"], &[]), entries(ready, &[]));
+        read.reports = vec![("web2".to_owned(), report.to_string().into_bytes().into())];
+        let value = "web2".to_owned();
+        read.known = vec![KnownHost { value, index: 1 }];
+        if report["failing"].is_string() {
+            read.candidates[1].priority = -10_000;
+        }
+        apply_response(&mut group, Answer::Group(read));
+        group
+    };
+    let unfit = |why| serde_json::json!({"at": u32::MAX, "not-leading": {"why": why}});
+    let failing = serde_json::json!({"session": "web2", "failing": "slow"});
+    let board = board([
+        group("a", &["web1", "web3"], unfit("no name server")),
+        group("b", &["web1", "web3"], unfit("no database")),
+        group("c", &["web1", "web2", "web3"], failing),
+        group("d", &["web1", "web2", "web3"], serde_json::json!({})),
+    ]);
+    let shown = |is_alive| {
+        let record = HostReason {
+            codes: Vec::new(),
+            host: "web2".into(),
+            group: "a".into(),
+            is_alive,
+            why: Some("no name server (in a)".into()),
+        };
+        let records = [record].into_iter().collect();
+        board.host_reasons().update(Some(records));
+        overview(&board, "")["summary"].take()
+    };
+    let summary = shown(true);
+    let problems = [0, 1, 2, 3].map(|at| summary["groups"][at]["host_problems"][0].as_str());
+    let expected = ["web2: no name server", "web2: no database", "web2: slow"];
+    assert_eq!(
+        (&problems[..3], problems[3]),
+        (&expected.map(Some)[..], None)
+    );
+    assert_eq!(summary["hosts"][1]["failing"], 1);
+    for (group, is_failing) in [("c", true), ("d", false)] {
+        let details = overview(&board, &format!("?group={group}"));
+        assert_eq!(details["group"]["hosts"][1]["failing"], is_failing);
+    }
+    assert!(!shown(false).to_string().contains("no database"));
 }
 
 #[test]

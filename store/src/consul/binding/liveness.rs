@@ -18,8 +18,8 @@
 //! repeated.
 
 use std::collections::BTreeSet;
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime};
 
 use futures_util::future::join;
@@ -30,12 +30,12 @@ use vip_base::lock::lock;
 use vip_core::election::call::{Failure, FailureKind};
 
 use crate::admin::{LIVENESS_SERVICE, service_id};
-use crate::connection::{BindingSettings, ReasonSource};
+use crate::connection::BindingSettings;
 use crate::consul::client::Client;
 use crate::consul::service::{LEADER, NewService};
 use crate::deadline::Deadline;
 use crate::explanation::unavailable;
-use crate::reason::{self, NotLeadingReason};
+use crate::reason::{self, NotLeadingReason, ReasonSources};
 
 const NOTES: &str = "passing while this host's vip-elector runs and hears from Consul";
 
@@ -53,7 +53,7 @@ pub(super) struct Liveness {
     /// This host's role (true for leader), and since when it has had it. `None` until the daemon
     /// first tries to register its Consul service.
     since: Mutex<Option<(bool, String)>>,
-    reason_sources: Mutex<Vec<ReasonSource>>,
+    pub(super) reason_sources: ReasonSources,
     registered: Mutex<Option<Registered>>,
     /// Whether the last registration got no response, so that the agent may or may not have applied
     /// it.
@@ -87,7 +87,7 @@ impl Liveness {
             ttl: settings.liveness_ttl?,
             agent: Mutex::new(None),
             since: Mutex::new(None),
-            reason_sources: Mutex::default(),
+            reason_sources: ReasonSources::default(),
             registered: Mutex::new(None),
             is_in_doubt: AtomicBool::new(false),
             slow_until: Mutex::new(None),
@@ -102,23 +102,6 @@ impl Liveness {
     pub(super) fn rename(&mut self, settings: &BindingSettings, number: usize) {
         self.service = service_id(&settings.key, &settings.value, number);
         self.check = format!("service:{}", self.service);
-    }
-
-    /// Adds a callback that returns why this host cannot lead. The service publishes the first
-    /// reason that any callback returns.
-    pub(super) fn add_reason_source(&self, source: ReasonSource) {
-        lock(&self.reason_sources).push(source);
-    }
-
-    /// Removes a callback that was added with `add_reason_source`.
-    pub(super) fn remove_reason_source(&self, source: &ReasonSource) {
-        lock(&self.reason_sources).retain(|known| !Arc::ptr_eq(known, source));
-    }
-
-    fn reason(&self) -> Option<NotLeadingReason> {
-        lock(&self.reason_sources)
-            .iter()
-            .find_map(|source| source())
     }
 
     /// Records how long a request to the Consul servers took. If it took more than a quarter of the
@@ -276,7 +259,7 @@ impl Liveness {
     /// Gives up by `deadline`. Failures are ignored; a later call may retry.
     pub(super) async fn update_service(&self, deadline: Deadline) {
         let Some(agent) = self.agent() else { return };
-        let present = self.reason();
+        let present = self.reason_sources.reason();
         let is_due = lock(&self.registered).as_ref().is_none_or(|registered| {
             let has_changed = Some(registered.leads) != self.leads()
                 || reason::is_due(
@@ -447,7 +430,7 @@ impl Liveness {
         leads: bool,
         deadline: Deadline,
     ) -> Result<(), Failure> {
-        let source = self.reason();
+        let source = self.reason_sources.reason();
         let updated = Registered {
             leads,
             token: agent.token(),
