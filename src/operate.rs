@@ -145,6 +145,12 @@ pub enum Error {
     /// The command cannot work or has had no effect, or the store has refused a request.
     #[error("{0}")]
     Refused(String),
+    /// The target of a switchover already leads the only group.
+    #[error("{0}")]
+    AlreadyLeads(String),
+    /// The target of a switchover is a witness in all of the groups.
+    #[error("{0}")]
+    Witness(String),
     /// The operator has answered a confirmation prompt with no.
     #[error("{0}")]
     Declined(String),
@@ -334,9 +340,11 @@ impl<S: Admin> Operator<'_, S> {
                 }
                 // Resolve the group names first, so that a typo is reported without contacting the
                 // store.
-                let groups = self.select_groups(groups)?;
-                let switch =
-                    async |views| self.switch_or_inherit(&groups, views, to.as_ref()).await;
+                let (is_named, groups) = (!groups.is_empty(), self.select_groups(groups)?);
+                let switch = async |views| {
+                    self.switch_or_inherit(&groups, views, to.as_ref(), is_named)
+                        .await
+                };
                 return self.moving_leaders(&groups, switch).await;
             }
             OperatorCommand::Failover { groups, force } => {

@@ -14,9 +14,9 @@ use crate::operate::{self, CommandContext, Consent, OperatorCommand, Settings};
 const NOTHING_DRAINED: &str = "nothing was drained";
 const PATRONI_DECIDES: &str = "Patroni chooses the leader on this host; use patronictl";
 
-/// Runs an operator command. `drain`, `resume` and `retire` apply to all daemons on this host, and
-/// `switchover` to those that run the named groups. The other commands need a single daemon. Flags
-/// can select a specific daemon or configuration instead.
+/// Runs an operator command. `drain`, `resume`, `retire` and `switchover HOST` apply to all daemons
+/// on this host, or to those that run the named groups. The other commands need a single daemon.
+/// Flags can select a specific daemon or configuration instead.
 pub(super) fn run(
     cli: &Cli,
     command: &OperatorCommand,
@@ -27,7 +27,7 @@ pub(super) fn run(
         OperatorCommand::Drain(_) | OperatorCommand::Resume(_) | OperatorCommand::Retire(_) => {
             Settings::of_all(&typed, cli)?
         }
-        OperatorCommand::Switchover { groups, .. } if !groups.is_empty() => {
+        OperatorCommand::Switchover { to, groups } if to.is_some() || !groups.is_empty() => {
             Settings::of_all(&typed, cli)?
         }
         OperatorCommand::Switchover { .. }
@@ -92,7 +92,8 @@ fn add_stopped(all: &mut Vec<Settings>, cli: &Cli) -> bool {
     is_complete
 }
 
-/// Runs a command for each of several daemons on this host.
+/// Runs a command for each of several daemons on this host, continuing after failures. Returns the
+/// last non-zero exit status, or success if there is none.
 ///
 /// A drain may need the operator's confirmation, or be refused. That is settled for all daemons
 /// first, so that a refusal does not leave the host partly drained.
@@ -137,27 +138,37 @@ fn execute_for_several(
         }
         prepared.push((settings, target, consent));
     }
-    for_each(prepared, |(settings, target, consent)| {
+    let (mut worst, mut witnessed) = (ExitCode::SUCCESS, 0);
+    for (number, (settings, target, consent)) in prepared.into_iter().enumerate() {
+        if number > 0 {
+            print("\n")?;
+        }
         let mut command = command.clone();
         if let OperatorCommand::Switchover { groups, .. } = &mut command {
             *groups = settings.cli.groups().to_vec();
         }
-        execute(settings, target?, &command, consent, host_name)
-    })
-}
-
-/// Calls `run` for each daemon, continuing after failures. Returns the last non-zero
-/// exit status, or success if there is none.
-fn for_each<T>(
-    each: impl IntoIterator<Item = T>,
-    run: impl Fn(T) -> anyhow::Result<ExitCode>,
-) -> anyhow::Result<ExitCode> {
-    let mut worst = ExitCode::SUCCESS;
-    for (number, daemon) in each.into_iter().enumerate() {
-        if number > 0 {
-            print("\n")?;
-        }
-        let code = run(daemon).unwrap_or_else(report);
+        let first = target
+            .iter()
+            .find_map(|target| target.config.groups.first());
+        let daemon = first
+            .map(|group| group.name().to_owned())
+            .unwrap_or_default();
+        let done =
+            target.and_then(|target| execute(settings, target, &command, consent, host_name));
+        let code = match done {
+            Ok(code) => code,
+            Err(error) => match error.downcast_ref() {
+                Some(operate::Error::AlreadyLeads(what)) => print(&format!("{what}\n"))?,
+                // A switchover to a witness fails only if no daemon has a group that it could lead.
+                Some(operate::Error::Witness(_)) if witnessed + 1 < all.len() => {
+                    witnessed += 1;
+                    print(&format!(
+                        "skipped the daemon of {daemon}, because the new leader is only a witness there\n"
+                    ))?
+                }
+                Some(_) | None => report(error),
+            },
+        };
         if code != ExitCode::SUCCESS {
             worst = code;
         }

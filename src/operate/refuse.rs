@@ -89,12 +89,20 @@ pub(super) fn switchover(
             shell_word(to)
         )),
         Some(host) if host.role == HostRole::Candidate && is_fit_successor(view, host) => Ok(()),
-        Some(host) if host.role == HostRole::Witness => refuse(format!(
-            "{to} cannot lead: it is a witness, which never holds the VIP; choose another host"
-        )),
+        _ if is_witness(view, to) => refuse(witness_cannot_lead(to)),
         Some(host) => quoting(format!("{to} "), cannot_lead(&host.health)),
         None => refuse(no_such_host(group, to, &hosts(view))),
     }
+}
+
+/// Returns whether `host` is a witness of this group. The host may be able to lead other groups.
+pub(super) fn is_witness(view: &GroupView, host: &str) -> bool {
+    view.host(host)
+        .is_some_and(|host| host.role == HostRole::Witness)
+}
+
+pub(super) fn witness_cannot_lead(host: &str) -> String {
+    format!("{host} cannot lead: it is a witness, which never holds the VIP; choose another host")
 }
 
 /// Returns whether a planned move may give the VIP to this candidate. A candidate that fails its

@@ -68,15 +68,18 @@ impl<S: Admin> Operator<'_, S> {
     /// Returns the end of the message "HOST is no longer drained", for example ", and is a
     /// standby".
     async fn state_after_resume(&self, host: &str, resumed: &[&str]) -> Result<String, Failure> {
-        let mut is_witness = false;
+        let mut witnessed = 0;
         let back = self.settle(READY_TIMEOUT, resumed.to_vec(), |_, now| {
             let witnesses = &now.entries.read.witnesses;
-            is_witness = witnesses.iter().any(|witness| witness.value == host);
+            let is_witness = witnesses.iter().any(|witness| witness.value == host);
+            witnessed += usize::from(is_witness);
             !is_witness && !is_leader_or_candidate(host, now)
         });
         let missing = back.await?;
         let now = match missing.is_empty() {
-            true if is_witness => return Ok(", and is a witness".to_owned()),
+            true if witnessed > 0 && witnessed == resumed.len() => {
+                return Ok(", and is a witness".to_owned());
+            }
             true => Vec::new(),
             false => self.views(self.groups).await?,
         };
@@ -92,8 +95,11 @@ impl<S: Admin> Operator<'_, S> {
         }
         let mut reasons = Reasons::new();
         unfit.for_each(|(view, why)| reasons.add(&view.group, Quoted(why)));
-        let back = text::groups(resumed.len() - reasons.groups());
+        let back = text::groups(resumed.len() - witnessed - reasons.groups());
         let mut state = format!(", and can lead {back}");
+        if witnessed > 0 {
+            state += &format!("; it is a witness in {}", text::groups(witnessed));
+        }
         if !reasons.is_empty() {
             let (missing, why) = (text::groups(reasons.groups()), reasons.show());
             state += &format!("\n{host} cannot lead {missing}:\n{}", why.trim_end());

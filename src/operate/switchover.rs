@@ -25,12 +25,31 @@ impl<S: Admin> Operator<'_, S> {
     /// Moves `groups` to the host `to`, or prepares that host to take the VIPs over from another
     /// program such as keepalived. Returns whether this succeeded for all groups. `views` is the
     /// current state of `groups`.
+    ///
+    /// Unless the operator has named the groups (`is_named`), those of which `to` is a witness stay
+    /// where they are.
     pub(super) async fn switch_or_inherit(
         &self,
         groups: &[Arc<Group>],
         mut views: Vec<GroupView>,
         to: Option<&String>,
+        is_named: bool,
     ) -> Result<bool, Error> {
+        let (total, mut groups) = (groups.len(), groups.to_vec());
+        if let Some(to) = to.filter(|_| !is_named) {
+            let is_witness = |view: &GroupView| refuse::is_witness(view, to);
+            let skipped = groups_where(&views, |view| is_witness(view));
+            if !skipped.is_empty() {
+                if skipped.len() == total {
+                    return Err(Error::Witness(refuse::witness_cannot_lead(to)));
+                }
+                let names = listed(&skipped, MAX_LISTED_GROUPS);
+                self.print_line(&format!("skipped {names}, of which {to} is a witness"));
+            }
+            groups.retain(|group| !skipped.contains(&group.name()));
+            views.retain(|view| !is_witness(view));
+        }
+        let groups = &groups;
         if let Some(to) = to {
             views = self.views_once_started(groups, views, to).await?;
             if self.inherit(groups, &views, to).await? {
@@ -40,6 +59,13 @@ impl<S: Admin> Operator<'_, S> {
         let done = self
             .switch_over(groups, views, to.map(String::as_str))
             .await;
+        let done = match done {
+            Err(Error::AlreadyLeads(what)) if total > 1 => {
+                self.print_line(&what);
+                Ok(true)
+            }
+            done => done,
+        };
         let is_group = |name: &&String| self.select_groups(std::slice::from_ref(name)).is_ok();
         if let Some(group) = to.filter(is_group)
             && !matches!(done, Ok(true))
@@ -64,7 +90,10 @@ impl<S: Admin> Operator<'_, S> {
         let views = self.ready(groups, views, to).await?;
         if let [view] = views.as_slice() {
             let checked = refuse::switchover(view, &view.group, to);
-            checked.map_err(|why| Error::Refused(why.to_string()))?;
+            checked.map_err(|why| match to.is_some() && view.leader.as_deref() == to {
+                true => Error::AlreadyLeads(why.to_string()),
+                false => Error::Refused(why.to_string()),
+            })?;
             let one = Succession::new(view, to);
             let whom = to.unwrap_or("the best standby");
             let requested = format!(

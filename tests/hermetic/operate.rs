@@ -1,6 +1,7 @@
 //! Tests the operator commands with a config directory that has one file per group.
 
 mod consul;
+mod different_groups;
 mod edited;
 mod exit_status;
 mod several;

@@ -4,7 +4,7 @@
 use super::layout::Layout;
 use super::table::{aligned, colour, read_errors, refused_reloads};
 use crate::cli::style::Colour;
-use crate::operate::group::view::GroupView;
+use crate::operate::group::view::{GroupView, HostRole};
 use crate::status::verdict::State;
 
 /// Returns a line for each group.
@@ -17,6 +17,32 @@ pub(crate) fn list(groups: &[GroupView], layout: Layout) -> String {
     aligned(headings, &rows, layout)
         + &refused_reloads(groups, layout)
         + &read_errors(groups, layout)
+}
+
+/// Returns a short table to print below the details of several groups. It names the hosts that have
+/// a problem in each group, but not the reasons.
+pub(super) fn overview(groups: &[GroupView], layout: Layout) -> String {
+    let row = |group: &GroupView| {
+        let ([name, addresses, leader, _, _], colour) = row(group, layout);
+        let hosts = group.hosts.iter().filter_map(|host| {
+            let states = [
+                (host.drained, "drained"),
+                (host.role == HostRole::Missing, "missing"),
+                (!host.fit, "unfit"),
+                (host.is_failing(), "unhealthy"),
+            ];
+            let (_, state) = states.into_iter().find(|(applies, _)| *applies)?;
+            Some(format!("; {} is {state}", host.host))
+        });
+        let verdict = group.verdict.state.name().to_owned() + &String::from_iter(hosts);
+        ([name, addresses, leader, verdict], colour)
+    };
+    let title = layout
+        .style
+        .paint(Colour::Bold, &format!("{} groups", groups.len()));
+    let rows = Vec::from_iter(groups.iter().map(row));
+    let table = aligned(["GROUP", "VIP", "LEADER", "VERDICT"], &rows, layout);
+    format!("{title}\n\n{table}")
 }
 
 fn row(group: &GroupView, layout: Layout) -> ([String; 5], Option<Colour>) {

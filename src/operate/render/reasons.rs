@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt::{self, Display};
+use std::net::SocketAddr;
 
 use crate::operate::MAX_LISTED_GROUPS;
 use crate::operate::pick::listed;
@@ -89,11 +90,18 @@ impl<'a, R: Reason> Reasons<'a, R> {
 }
 
 /// Removes the words that are timestamps, counts or IP addresses from `text`, so that similar
-/// messages compare equal.
+/// messages compare equal. Keeps port numbers, which tell the groups' health checks apart.
 pub(crate) fn without_numbers(text: &str) -> String {
-    // An IPv6 address may begin with a letter.
-    let is_number =
-        |word: &&str| word.starts_with(|first: char| first.is_ascii_digit()) || word.contains("::");
-    let words: Vec<&str> = text.split(' ').filter(|word| !is_number(word)).collect();
+    let mut words: Vec<String> = Vec::new();
+    for word in text.split(' ') {
+        // An IPv6 address may begin with a letter.
+        let is_number =
+            word.starts_with(|first: char| first.is_ascii_digit()) || word.contains("::");
+        if let Ok(address) = word.trim_end_matches([':', ',', ';']).parse::<SocketAddr>() {
+            words.push(address.port().to_string());
+        } else if !is_number || words.last().is_some_and(|last| last.ends_with("port")) {
+            words.push(word.to_owned());
+        }
+    }
     words.join(" ")
 }

@@ -1,13 +1,15 @@
 //! Pure: formats the human-readable output of `status`.
 //!
 //! Each group shows its failover verdict, its leader, its hosts, and then each problem with its
-//! fix. Health check output and fixes are printed only once; `--verbose` adds the details.
+//! fix. Health check output, fixes and forecasts are printed only once;
+//! `--verbose` adds the details.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::check_output::{ShownOutputs, before_output, shorten_output};
 use super::forecast::forecasts;
 use super::layout::Layout;
+use super::list::overview;
 use super::table::{self, colour, read_errors, refused_reloads};
 use crate::cli::style::Colour;
 use crate::operate::group::remarks::why_not_leader;
@@ -45,6 +47,8 @@ pub(crate) struct Report {
     /// Maps each piece of advice to the group under which it was first printed, so that later
     /// groups can refer back to it.
     shown_fixes: BTreeMap<String, String>,
+    /// The forecasts that earlier groups of the same daemon have shown.
+    shown_forecasts: BTreeSet<String>,
 }
 
 impl Report {
@@ -53,6 +57,7 @@ impl Report {
             layout,
             paragraphs: Vec::new(),
             shown_fixes: BTreeMap::new(),
+            shown_forecasts: BTreeSet::new(),
         }
     }
 
@@ -67,8 +72,13 @@ impl Report {
 
     /// Adds the groups of one daemon.
     pub(crate) fn add_groups(&mut self, groups: &[GroupView], is_follower: bool) {
+        self.shown_forecasts.clear();
         for view in groups {
             self.add_group(view, is_follower);
+        }
+        // End with an overview, because the first groups may have scrolled off the screen.
+        if groups.len() > 1 && groups.iter().all(|view| view.lock != Lock::Unknown) {
+            self.add_paragraph(&overview(groups, self.layout));
         }
         self.add_paragraph(&refused_reloads(groups, self.layout));
     }
@@ -126,7 +136,9 @@ impl Report {
         self.add_paragraph(&outputs.omit_repeats(&reasons));
         self.add_paragraph(&outputs.omit_repeats(&moves(view, layout)));
         if has_store {
-            self.add_paragraph(&indented(forecasts(view)));
+            let mut forecasts = forecasts(view);
+            forecasts.retain(|line| self.shown_forecasts.insert(line.clone()) || layout.verbose);
+            self.add_paragraph(&indented(forecasts));
             self.add_paragraph(&read_errors(std::slice::from_ref(view), layout));
         }
         if layout.verbose {

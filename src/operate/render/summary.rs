@@ -6,7 +6,7 @@ use vip_store::admin::Attribution;
 
 use super::check_output::shorten_output;
 use super::layout::Layout;
-use super::reasons::{Quoted, Reasons};
+use super::reasons::{Quoted, Reasons, without_numbers};
 use super::table::{aligned, colour, read_errors, refused_reloads};
 use crate::cli::style::Colour;
 use crate::operate::group::balance;
@@ -33,10 +33,10 @@ struct HostSummary<'a> {
     here: bool,
     /// Whether the host is drained in any group.
     drained: bool,
-    /// Why the host cannot lead, taken from the first group in which it cannot.
-    why_not: Option<&'a str>,
-    /// Why the host's health check fails, if that only lowers its priority (`health-mode: prefer`).
-    failing: Option<&'a str>,
+    /// The host's problem in each group in which it is unfit, or its health check fails.
+    problems: Vec<&'a str>,
+    /// The number of groups in which the host leads or could take over, and is healthy.
+    healthy: usize,
 }
 
 /// Returns the summary of many groups. `drains` are the hosts that are drained in all their groups.
@@ -116,24 +116,36 @@ fn hosts(groups: &[GroupView]) -> BTreeMap<&str, HostSummary<'_>> {
         let summary = hosts.entry(&host.host).or_default();
         summary.here |= host.here;
         summary.drained |= host.drained;
-        if host.is_failing() {
-            summary.failing = Some(&host.health);
+        if has_problem(host) {
+            summary.problems.push(&host.health);
+        } else if host.may_lead() {
+            summary.healthy += 1;
         }
         match (host.role, host.fit) {
             (HostRole::Leader, _) => summary.leads += 1,
             (HostRole::Witness, true) => summary.witness_groups += 1,
             (HostRole::Candidate, true) => summary.ready += 1,
-            (_, _) => {
-                summary.why_not.get_or_insert(&host.health);
-            }
+            (_, _) => {}
         }
     }
     hosts
 }
 
+fn has_problem(host: &HostView) -> bool {
+    !host.fit || host.is_failing()
+}
+
 impl HostSummary<'_> {
-    /// Returns whether the host is unavailable in every group, so that a single reason can be shown
-    /// for all of them.
+    /// Returns the host's problem, if it is the same in all groups of which the host is not a
+    /// witness.
+    fn common_problem(&self) -> Option<&str> {
+        let (first, others) = self.problems.split_first().filter(|_| self.healthy == 0)?;
+        let kind = without_numbers(first);
+        let is_same = |other: &&str| other == first || without_numbers(other) == kind;
+        others.iter().all(is_same).then_some(first)
+    }
+
+    /// Returns whether the host is unavailable in every group.
     fn is_unavailable(&self) -> bool {
         self.leads + self.ready + self.witness_groups == 0
     }
@@ -147,11 +159,7 @@ fn row(
 ) -> ([String; 5], Option<Colour>) {
     let here = if host.here { " (this host)" } else { "" };
     let not_ready = groups.saturating_sub(host.leads + host.ready + host.witness_groups);
-    let attribution = match host
-        .why_not
-        .filter(|_| host.is_unavailable())
-        .or(host.failing)
-    {
+    let attribution = match host.common_problem() {
         Some(why) => layout.with_ages(&shorten_output(why, layout)),
         None if host.witness_groups > 0 => {
             format!("witness in {}", group_count(host.witness_groups))
@@ -191,8 +199,11 @@ fn problems<'a>(
             );
         }
     }
-    let is_unavailable = |name: &str| hosts.get(name).is_some_and(HostSummary::is_unavailable);
-    let is_new = |host: &&HostView| !host.fit && !is_unavailable(&host.host);
+    let in_table = hosts
+        .iter()
+        .filter(|(_, host)| host.common_problem().is_some());
+    let in_table = BTreeSet::from_iter(in_table.map(|(name, _)| *name));
+    let is_new = |host: &&HostView| has_problem(host) && !in_table.contains(&*host.host);
     let expected = hosts
         .iter()
         .filter(|(_, host)| 2 * (host.leads + host.ready) > groups.len());

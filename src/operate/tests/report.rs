@@ -101,7 +101,9 @@ fn remedy_shared_by_several_problems_is_printed_once() {
         "  at risk: one\n  at risk: three\n    -> plug it in\n  at risk: two\n    -> reboot\n";
     assert!(text.contains(together), "{text}");
     assert!(
-        text.ends_with(&format!("  at risk: one\n    -> as for {KEY} above\n")),
+        text.contains(&format!(
+            "  at risk: one\n    -> as for {KEY} above\n\n2 groups\n"
+        )),
         "{text}"
     );
 }

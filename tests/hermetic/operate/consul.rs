@@ -45,6 +45,32 @@ impl Content {
         self
     }
 
+    /// Adds a witness to a group.
+    pub(super) fn witness(mut self, group: &str, host: &str) -> Self {
+        let session = self.session(group, host);
+        let entry = json!({"session": session, "priority": 0, "lock_delay_ms": 3000});
+        let key = format!("{group}/witnesses/{host}");
+        self.hold(&key, &entry.to_string(), &session);
+        self
+    }
+
+    /// Adds a running host that cannot lead `group` because of `why`, which it has reported at the
+    /// Unix time `at`. Its daemon record keeps the reason of its first such group.
+    pub(super) fn unfit(mut self, group: &str, host: &str, why: &str, at: u64) -> Self {
+        let (session, since) = (self.session(group, host), "2026-11-22T12:00:00Z");
+        let node = format!("node-{host}");
+        let mut services = self.services.iter_mut();
+        let service = services.find(|service| service["Node"]["Node"] == node);
+        let meta = &mut service.unwrap()["Service"]["Meta"];
+        if meta.is_null() {
+            *meta = json!({"why": why, "why-since": since});
+        }
+        let report =
+            json!({"at": at, "not-leading": {"why": why, "since": since, "session": session}});
+        self.key(&format!("{group}/hosts/{host}"), "{}")
+            .key(&format!("{group}/reports/{host}"), &report.to_string())
+    }
+
     /// Adds a key that no session holds.
     pub(super) fn key(mut self, key: &str, value: &str) -> Self {
         self.keys.insert(key.to_owned(), entry(key, value, 0));

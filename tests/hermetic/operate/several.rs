@@ -150,10 +150,7 @@ fn switchover_moves_named_groups_of_several_daemons() {
     if !is_root(directory) {
         return;
     }
-    for words in [
-        &["switchover", "web3"][..],
-        &["switchover", "web3", "1", "9"],
-    ] {
+    for words in [&["switchover"][..], &["switchover", "web3", "1", "9"]] {
         let (status, text) = run(directory, words);
         assert_eq!(status, Some(64), "{text}");
     }
@@ -165,6 +162,32 @@ fn switchover_moves_named_groups_of_several_daemons() {
     let (status, text) = run(directory, &["failover", "1", "203.0.113.3"]);
     assert_eq!(status, Some(64), "{text}");
     assert!(text.contains("belong to different daemons"), "{text}");
+}
+
+#[test]
+fn switchover_to_host_covers_all_daemons() {
+    let content = Content::default()
+        .group("vip/1", &["web1", "web3"])
+        .group("vip/2", &["web1", "web3"])
+        .witness("vip/1", "web4")
+        .witness("vip/2", "web4")
+        .group("vip/3", &["web4", "web3"])
+        .witness("vip/1", "web5")
+        .witness("vip/2", "web5")
+        .witness("vip/3", "web5");
+    let (consul, directory) = (Consul::with(content), config_dir([]));
+    let directory = directory.path();
+    let _daemons = [1, 2, 3].map(|number| start(directory, number, "consul", &consul.url));
+    if !is_root(directory) {
+        return;
+    }
+    for (host, expected) in [("web4", 0), ("web5", 1)] {
+        let (status, text) = run(directory, &["switchover", host]);
+        assert_eq!(status, Some(expected), "{text}");
+    }
+    let (_, text) = run(directory, &["switchover", "web3"]);
+    let expected = GROUPS.map(|group| format!("{group}/switchover"));
+    assert_eq!(written(&consul, "/switchover"), expected, "{text}");
 }
 
 #[test]

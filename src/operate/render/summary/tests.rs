@@ -161,3 +161,37 @@ fn down(what: &str) -> Verdict {
     }
     .conclude(None)
 }
+
+#[test]
+fn different_check_failures_of_one_host_are_listed_with_their_groups() {
+    let mut groups = groups();
+    groups.truncate(3);
+    let reasons = [
+        "port 53 is closed",
+        "port 80 is closed",
+        "port 53 is closed",
+    ];
+    for (group, why) in groups.iter_mut().zip(reasons) {
+        group.hosts[2] = host("web3", HostRole::Standby, why);
+    }
+    groups[0].hosts[1].health = "too slow".to_owned();
+    groups[0].hosts[1].priority = Some(-10_000);
+    let text = shown(&groups);
+    for expected in [
+        "web3: port 53 is closed\n    vip/000, vip/002\n",
+        "web3: port 80 is closed\n    vip/001\n",
+        "web2: too slow\n    vip/000\n",
+    ] {
+        assert!(text.contains(expected), "{text}");
+    }
+    assert_eq!(text.matches("too slow").count(), 1, "{text}");
+}
+
+#[test]
+fn witness_of_one_group_is_no_problem() {
+    let mut groups = groups();
+    groups[7].hosts[2].role = HostRole::Witness;
+    let text = shown(&groups);
+    assert!(text.contains("witness in 1 group"), "{text}");
+    assert!(!text.contains("vip/007"), "{text}");
+}
