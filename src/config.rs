@@ -39,6 +39,7 @@ mod report;
 mod resolver;
 mod route;
 mod scale;
+mod service;
 mod session;
 mod short_lease;
 mod similar;
@@ -48,6 +49,7 @@ mod texts;
 mod usable;
 mod vip_dependency;
 
+use std::collections::{BTreeSet, HashSet};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -68,6 +70,7 @@ pub(crate) use self::access::renewal::Disk;
 pub use self::address_options::AddressOptions;
 use self::describe::{Fixed, Lines};
 pub(crate) use self::directory::{DirectoryWarning, has_service};
+pub(crate) use self::file::SharedValues;
 pub use self::flags::Flags;
 pub(crate) use self::follow::Follow;
 pub use self::hooks::{HookKind, Hooks};
@@ -79,7 +82,7 @@ pub(crate) use self::port_clash::port_clashes;
 pub use self::probe::{Probe, ProbeTarget};
 pub use self::report::Problems;
 pub(crate) use self::report::{Fault, Problem, Warning, WarningKind, capped};
-pub(crate) use self::scale::{LongTimes, MANY_GROUPS, MAX_GROUPS};
+pub(crate) use self::scale::{LongTimes, MANY_GROUPS, MAX_GROUPS, pacing};
 
 pub(crate) use self::short_lease::ShortLeaseObstacle;
 pub use self::text::keyword;
@@ -92,8 +95,9 @@ use crate::wording::{self, Wording};
 /// A validated configuration of the daemon.
 #[derive(Clone, Debug)]
 pub struct Config {
-    /// The VIP groups, one per config file: first the files named by flags, in flag order, then
-    /// those in `--config-dir`, sorted by name. Can be empty only if `--config-dir` is set.
+    /// The VIP groups: first those of the files named by flags, in flag order, then those of the
+    /// files in `--config-dir`, sorted by name. A file's top-level group precedes its entries. Can
+    /// be empty only if `--config-dir` is set.
     pub groups: Vec<Arc<Group>>,
     /// The directory whose files describe further groups (`--config-dir`). Files may be added and
     /// removed while the daemon runs.
@@ -113,11 +117,6 @@ pub struct Config {
     pub kernel_lease: KernelLease,
     /// Options for how the VIPs are added and kept. Only used with [`Config::manage_vip`].
     pub address_options: AddressOptions,
-    /// The local health check (`health-*` options) that must pass, in addition to any Consul check,
-    /// for this host to lead.
-    pub probe: Option<Probe>,
-    /// The commands that are run when this host's role changes.
-    pub hooks: Hooks,
     /// The settings for UDP heartbeats between the hosts; `None` if `peer-watch` is off.
     pub peers: Option<Peers>,
     /// Whether this host balances load by handing groups over to hosts of equal priority that lead
@@ -135,12 +134,8 @@ pub struct Config {
     /// The minimum kernel lifetime (`valid_lft`) of a VIP that the nftables fence protects, in
     /// whole seconds; `None` if `address-lifetime` is not set.
     pub(crate) address_lifetime: Option<Duration>,
-    /// How long this standby must have had a higher priority than the leader before it requests a
-    /// handover; `None` means never.
-    pub(crate) reclaim_after: Option<Duration>,
     /// Callbacks that re-read the certificate and password files of [`Config::access`].
     pub(crate) renewal: Renewal,
-    pub(crate) health_tls: HealthTls,
     etcd_wording: &'static Wording,
     borrows_token: bool,
     /// Whether the etcd password comes from a systemd credential. systemd copies credentials when
@@ -172,6 +167,8 @@ pub struct Config {
 pub struct Group {
     /// The file that describes this group.
     pub file: PathBuf,
+    /// The group's name under `groups:` in that file; `None` for the file's top-level group.
+    pub entry: Option<String>,
     /// The key in the store that serves as the lock. On Consul it has no leading slash; on etcd it is as
     /// it was written.
     pub trigger_key: String,
@@ -205,6 +202,31 @@ pub struct Group {
     /// The TCP port of the service behind the VIPs, to which standbys connect to check that it
     /// responds. If `None`, they only probe the VIPs themselves.
     pub service_port: Option<u16>,
+    /// Whether this host only supports the group's leader, and never leads. That is so on a witness,
+    /// and if a local file turns the group off.
+    pub is_witness: bool,
+    /// The local health check (`health-*` options) that must pass, in addition to any Consul check,
+    /// for this host to lead the group.
+    pub probe: Option<Arc<Probe>>,
+    /// The TLS settings of the health check's URL.
+    pub health_tls: Arc<HealthTls>,
+    /// The commands that are run when this host's role in the group changes.
+    pub hooks: Arc<Hooks>,
+    /// How long this standby must have had a higher priority than the leader before it requests a
+    /// handover; `None` means never.
+    pub reclaim_after: Option<Duration>,
+    /// The values of the group's file, if that file sets `machine-file`.
+    pub shared_values: Option<Arc<SharedFile>>,
+}
+
+/// The parts of a shared config file that the hosts of one group compare.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SharedFile {
+    /// The values outside the entries of `groups`. Only the file's first group has them, so that a
+    /// difference is reported once.
+    pub(crate) top_level: Option<SharedValues>,
+    /// The values of the group's entry; `None` for a top-level group.
+    pub(crate) entry: Option<SharedValues>,
 }
 
 /// A virtual IP and the interface that it belongs to.
@@ -407,19 +429,25 @@ impl Config {
         }
     }
 
-    /// Returns whether this host can become leader but has no health check, so it would not notice
-    /// that its service has stopped.
-    pub(crate) fn lacks_health_check(&self) -> bool {
-        // `--config-dir` may still be empty, and the files added later may bring a check.
-        let has_check = self.groups.is_empty()
-            || self
-                .groups
-                .iter()
-                .any(|group| group.session.check_id.is_some());
-        self.probe.is_none()
-            && !has_check
+    /// Returns whether this host can become the leader of `group` but has no health check for it, so
+    /// it would not notice that the group's service has stopped.
+    pub(crate) fn lacks_health_check(&self, group: &Group) -> bool {
+        group.probe.is_none()
+            && group.session.check_id.is_none()
             && self.follow.is_none()
-            && !self.address_options.is_witness
+            && !group.is_witness
+    }
+
+    /// Returns the distinct health checks of all groups, in the order of their first use.
+    pub(crate) fn checks(&self) -> Vec<&ProbeTarget> {
+        let mut seen = HashSet::new();
+        let all = self.groups.iter().flat_map(|group| group.checks());
+        all.filter(|check| seen.insert(*check)).collect()
+    }
+
+    /// Returns whether any group has a hook.
+    pub(crate) fn has_hooks(&self) -> bool {
+        self.groups.iter().any(|group| group.hooks.has_any())
     }
 
     /// Returns the key, certificate, token and password files referenced by the config files, each
@@ -429,12 +457,12 @@ impl Config {
         self.lines.files_of_keys()
     }
 
-    /// Returns the Consul check ID if all groups use the same one, otherwise `None`.
-    pub fn common_check(&self) -> Option<&str> {
-        let mut checks = self.groups.iter().map(|group| &group.session.check_id);
-        let first = checks.next()?.as_deref()?;
-        let same = checks.all(|other| other.as_deref() == Some(first));
-        same.then_some(first)
+    /// Returns the IDs of the Consul checks that the groups use.
+    pub fn check_ids(&self) -> BTreeSet<&str> {
+        let groups = self.groups.iter();
+        groups
+            .filter_map(|group| group.session.check_id.as_deref())
+            .collect()
     }
 }
 
@@ -454,6 +482,11 @@ impl Group {
             routes: Vec::new(),
             ..self
         }
+    }
+
+    /// Returns the individual checks that make up the group's local health check.
+    pub(crate) fn checks(&self) -> impl Iterator<Item = &ProbeTarget> + Clone {
+        self.probe.iter().flat_map(|probe| probe.what.parts())
     }
 
     /// Returns the group's virtual IPs.

@@ -1,5 +1,6 @@
 //! Wires the parts of the daemon together, and shuts them down in order.
 
+mod active_config;
 mod addresses;
 pub(crate) mod certificates;
 pub(crate) mod checks;
@@ -27,6 +28,7 @@ mod port_probe;
 mod probes;
 mod reload;
 mod reload_addresses;
+mod reload_entries;
 mod reload_guard;
 mod reservations;
 mod services;

@@ -121,8 +121,7 @@ pub(crate) fn run(
         Some(source) => examine::follower::run(examination, runtime, &source),
         None => examine::elector::run(examination, runtime, &client, host_name),
     };
-    let groups = config.groups.iter();
-    let managed = groups.filter(|_| !config.address_options.is_witness);
+    let managed = config.groups.iter().filter(|group| !group.is_witness);
     Ok(Report {
         version: env!("CARGO_PKG_VERSION"),
         groups: config.groups.len(),
@@ -172,7 +171,7 @@ pub(crate) fn stopped_service_findings(
 fn check_dns_thread(config: &Config) -> Result<(), Error> {
     let has_name = |url: &url::Url| url.domain().is_some();
     let mut endpoints = config.access.endpoints.iter();
-    let mut probed = config.probe.iter().flat_map(|probe| probe.what.parts());
+    let mut probed = config.checks().into_iter();
     if endpoints.any(|endpoint| matches!(endpoint, Endpoint::Http(url) if has_name(url)))
         || probed.any(|part| matches!(part, ProbeTarget::Url(url) if has_name(url)))
     {

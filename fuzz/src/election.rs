@@ -69,6 +69,7 @@ pub(crate) fn binding_settings() -> BindingSettings {
         liveness_ttl: Some(Duration::from_secs(3)),
         machine: None,
         witness: false,
+        shares_heartbeats: true,
     }
 }
 

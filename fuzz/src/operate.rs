@@ -6,6 +6,7 @@
 //! sessions, services, and each node's check.
 
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
 use vip_core::election::call::Failure;
@@ -69,6 +70,13 @@ fn read_groups(agent: &Agent, daemon: &[u8]) {
         priority: 0,
         preempt_after: None,
         service_port: None,
+        entry: None,
+        is_witness: false,
+        probe: None,
+        health_tls: Arc::default(),
+        hooks: Arc::default(),
+        reclaim_after: None,
+        shared_values: None,
     };
     let (seen, took) = agent.run(reader.read_group(&group));
     assert!(took <= LONGEST, "it took {took:?}");

@@ -170,14 +170,14 @@ fn is_host_address(
 /// Checks that the interface exists. With several groups, a missing one is only a warning, so that
 /// a group that waits for its interface does not stop the others.
 fn check_interface(reader: &mut Reader<'_>, written: &Written) {
-    let findings = &mut reader.findings;
+    let (has_entries, findings) = (reader.has_entries(), &mut reader.findings);
     // The kernel finds an interface by the name `eth0:1`, but no address can be added to it.
     if let Some((interface, _)) = written.value.split_once(':') {
         let (interface, label) = (interface.to_owned(), written.value.clone());
         let fault = Fault::InterfaceAlias { interface, label };
         findings.problem("interface", written, fault);
     } else if !(reader.sources.interface_exists)(&written.value) {
-        match reader.flags.has_many_groups() || reader.follows.is_some() {
+        match has_entries || reader.flags.has_many_groups() || reader.follows.is_some() {
             true => findings.warning("interface", written, WarningKind::NoInterfaceYet),
             false => findings.problem("interface", written, Fault::NoInterface),
         }

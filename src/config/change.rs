@@ -88,6 +88,7 @@ impl Group {
         let value = Some(&self.trigger_value);
         let own = [
             Some(Fixed::new("trigger-value", options::ELECTION, value)),
+            fixed(&options::ENABLED, Some(!self.is_witness)),
             fixed(&options::ADDRESSES, addresses(&self.vips)),
             fixed(&options::ROUTES, list(routes)),
         ];

@@ -79,6 +79,16 @@ impl Lines {
         }));
     }
 
+    /// Adds the lines of `other` as indented lines, which belong to the last group.
+    pub(super) fn append_to_group(&mut self, other: Self) {
+        let indented = |line| Line {
+            is_of_group: true,
+            ..line
+        };
+        self.lines.extend(other.lines.into_iter().map(indented));
+        self.files.extend(other.files);
+    }
+
     /// Adds a line for an option, unless its value means "not set".
     pub(super) fn add_option<T>(&mut self, option: &OwnOption<T>, found: Option<&Sourced<T>>) {
         let shown = found.and_then(|found| Some(found.with_value(option.show(&found.value)?)));

@@ -1,17 +1,19 @@
 //! Pure: checks a shared config file (one that sets `machine-file`, and is identical on all hosts)
 //! for conflicts with the other files in its directory.
 
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::{fmt, io};
 
 use super::file::{Entry, File};
+use super::group::default_key_of;
 use super::layers::Reader;
 use super::machine_file::{complete, heartbeats, local_file};
-use super::options::PEER_LISTEN;
+use super::options::{ENABLED, PEER_LISTEN};
 use super::origin::Written;
 use super::report::{Fault, Findings, Problem};
-use super::text::plain;
+use super::text::{parse_bool, plain};
 use super::{Group, Sources, files};
 
 /// The directories in which systemd keeps a symlink for each enabled service and for each running
@@ -20,7 +22,7 @@ use super::{Group, Sources, files};
 /// They tell the daemon which config files are in use. Its sandbox prevents it from querying
 /// systemd, and a service's runtime directory is no evidence, since a failed start can leave one
 /// behind.
-const ENABLED: &str = "/etc/systemd/system/multi-user.target.wants";
+const WANTED: &str = "/etc/systemd/system/multi-user.target.wants";
 const RUNNING: &str = "/run/systemd/units";
 
 /// A warning about another file in the config directory. It does not prevent the daemon from
@@ -105,15 +107,16 @@ pub(crate) fn has_service(file: &Path, list: &dyn Fn(&Path) -> io::Result<Vec<Pa
     };
     let unit = format!("vip-elector@{name}.service");
     file.extension().is_some_and(|extension| extension == "yml")
-        && (lists(RUNNING, format!("invocation:{unit}")) || lists(ENABLED, unit))
+        && (lists(RUNNING, format!("invocation:{unit}")) || lists(WANTED, unit))
 }
 
 impl Group {
-    /// Returns the trigger key as written in a config file, even if other settings are invalid.
+    /// Returns the trigger key of the first group in a config file, even if other settings are invalid.
     pub(crate) fn key_in_file(path: &Path, follows: bool) -> Option<String> {
         let bytes = vip_base::file::read(path).ok()?;
         let file = File::parse(path, &bytes, follows, &mut Findings::default()).ok()?;
-        Some(file.setting("trigger-key")?.single_value()?.value)
+        let (key, _) = keys(&file).next()?;
+        Some(key.value)
     }
 }
 
@@ -128,11 +131,11 @@ fn sibling_files(path: &Path, sources: &Sources<'_>) -> Vec<PathBuf> {
 
 fn conflicts(file: &File, theirs: &File) -> Vec<Problem> {
     let (mut findings, other) = (Findings::default(), || theirs.origin());
-    let key = |file: &File| file.setting("trigger-key")?.single_value();
-    if let Some((own, same)) = key(file).zip(key(theirs))
-        && own.value == same.value
-    {
-        findings.problem("trigger-key", &own, Fault::SameKey { other: other() });
+    let their_keys = BTreeMap::from_iter(keys(theirs).map(|(key, group)| (key.value, group)));
+    for (own, _) in keys(file) {
+        if let Some(other) = their_keys.get(&own.value).map(|group| group.origin()) {
+            findings.problem("trigger-key", &own, Fault::SameKey { other });
+        }
     }
     if let Some(own) = heartbeats(file).filter(|own| heartbeats(theirs) == Some(*own))
         && let Some(entry) = file.own(PEER_LISTEN.name)
@@ -140,12 +143,33 @@ fn conflicts(file: &File, theirs: &File) -> Vec<Problem> {
         let (own, other) = (Written::new(own.to_string(), entry.origin.clone()), other());
         findings.problem(PEER_LISTEN.name, &own, Fault::SameAddress { other });
     }
-    for (own, address) in addresses(file) {
-        if addresses(theirs).any(|(_, same)| same == address) {
-            findings.problem("ip", &own, Fault::SameAddress { other: other() });
+    let their_addresses = enabled_groups(theirs)
+        .flat_map(|group| addresses(group).map(move |(_, address)| (address, group)));
+    let their_addresses = BTreeMap::from_iter(their_addresses);
+    for (own, address) in enabled_groups(file).flat_map(addresses) {
+        if let Some(other) = their_addresses.get(&address).map(|group| group.origin()) {
+            findings.problem("ip", &own, Fault::SameAddress { other });
         }
     }
     findings.problems
+}
+
+/// Returns the groups of `file` that this host runs, even if only as a witness.
+fn enabled_groups(file: &File) -> impl Iterator<Item = &File> {
+    [file].into_iter().chain(file.groups()).filter(|group| {
+        let enabled = group.own_value(ENABLED.name);
+        group.sets_enabled_locally()
+            || enabled.is_none_or(|enabled| parse_bool(&enabled.value) != Some(false))
+    })
+}
+
+/// Returns the trigger key of each enabled group in `file`, with that group.
+fn keys(file: &File) -> impl Iterator<Item = (Written, &File)> {
+    let own_key = |group: &File| group.setting("trigger-key")?.single_value();
+    enabled_groups(file).filter_map(move |group| {
+        let key = own_key(group).or_else(|| default_key_of(group, &own_key(file)?.value))?;
+        Some((key, group))
+    })
 }
 
 fn addresses(file: &File) -> impl Iterator<Item = (Written, IpAddr)> {

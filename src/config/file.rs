@@ -3,7 +3,9 @@
 
 mod addresses;
 mod conversion;
+mod groups;
 mod hints;
+mod shared_values;
 mod tags;
 mod toml;
 pub(super) mod variables;
@@ -15,13 +17,15 @@ use std::path::{Path, PathBuf};
 use vip_base::encoding::decode;
 
 pub(super) use self::addresses::AddressEntry;
+use self::groups::EntryName;
+pub(crate) use self::shared_values::SharedValues;
 use self::yaml::{Content, Node};
 use super::keepalived::instead_of;
-use super::options::{self, ADDRESSES, MACHINE_FILE, OWN_OPTIONS};
+use super::options::{self, ADDRESSES, ENABLED, GROUPS, MACHINE_FILE, OWN_OPTIONS};
 use super::origin::{Origin, Written};
 use super::report::{Fault, Findings, WarningKind};
 use super::similar::similar;
-use crate::config::text::{has_gap, is_about_health, is_command, is_template, is_toml};
+use crate::config::text::{has_gap, is_about_health, is_command, is_template, is_toml, parse_bool};
 
 /// The vip-manager settings that vip-elector uses, each with its legacy aliases: the names that
 /// vip-manager reads up to version 4.2, and `hosting-type` from its sample config file.
@@ -68,7 +72,8 @@ const LISTS: [&str; 7] = [
 /// The top-level YAML key under which vip-elector's own options are nested. vip-manager ignores it.
 const OWN: &str = "vip-elector";
 
-/// The settings of one config file, with legacy aliases resolved to their current names.
+/// The settings of one config file, or of one entry of its `groups` mapping, with legacy aliases
+/// resolved to their current names.
 #[derive(Default)]
 pub(super) struct File {
     pub(super) path: PathBuf,
@@ -77,6 +82,13 @@ pub(super) struct File {
     unchecked: BTreeMap<&'static str, Entry>,
     addresses: Vec<AddressEntry>,
     conversions: Vec<Conversion>,
+    /// The entries of the `groups` mapping. Always empty in such an entry.
+    groups: Vec<File>,
+    /// `None` unless this is an entry of `groups`.
+    entry: Option<EntryName>,
+    /// Whether `enabled` comes from a host-specific file, and so applies only to this host.
+    sets_enabled_locally: bool,
+    shared_values: Option<SharedValues>,
 }
 
 /// The value of a key in a config file: a single string or a list of strings.
@@ -134,6 +146,14 @@ impl File {
 
     /// Returns all values in their canonical spelling, for comparisons.
     fn values(&self) -> impl PartialEq + use<> {
+        let parts = [self].into_iter().chain(&self.groups);
+        BTreeMap::from_iter(
+            parts.map(|part| (part.entry_name().map(str::to_owned), part.own_values())),
+        )
+    }
+
+    /// Like [`Self::values`], but without the entries of `groups`.
+    fn own_values(&self) -> impl PartialEq + use<> {
         let maps = [&self.settings, &self.own, &self.unchecked].map(|entries| {
             Vec::from_iter(
                 entries
@@ -157,7 +177,10 @@ impl File {
     }
 
     pub(super) fn origin(&self) -> Origin {
-        Origin::File(self.path.clone())
+        match &self.entry {
+            Some(entry) => entry.origin.clone(),
+            None => Origin::File(self.path.clone()),
+        }
     }
 
     /// Returns one of vip-manager's settings by its current name.
@@ -203,8 +226,12 @@ impl File {
         self.own.insert(name, entry);
     }
 
-    pub(super) fn retain_own(&mut self, is_kept: impl Fn(&str) -> bool) {
+    /// Removes options from the `vip-elector:` mapping and from the entries of `groups`.
+    pub(super) fn retain_own(&mut self, is_kept: fn(&str) -> bool) {
         self.own.retain(|name, _| is_kept(name));
+        for group in &mut self.groups {
+            group.retain_own(is_kept);
+        }
     }
 
     /// Returns each key that is set in both files, as its name, this file's entry and the entry in
@@ -221,8 +248,21 @@ impl File {
         })
     }
 
-    /// Merges the settings of `other` into this file. Where both set a key, `other` wins.
-    pub(super) fn overlay(&mut self, other: Self) {
+    /// Returns whether this group's `enabled` option comes from a host-specific file.
+    pub(super) const fn sets_enabled_locally(&self) -> bool {
+        self.sets_enabled_locally
+    }
+
+    /// Merges the settings of the host-specific file `other` into this file. Where both set a key,
+    /// `other` wins.
+    pub(super) fn overlay(&mut self, other: Self, findings: &mut Findings) {
+        // A group that the shared file turns off runs on no host, so nobody needs this host's
+        // support for it.
+        let is_off = self
+            .own_value(ENABLED.name)
+            .is_some_and(|enabled| parse_bool(&enabled.value) == Some(false));
+        self.sets_enabled_locally |= other.own.contains_key(ENABLED.name) && !is_off;
+        self.overlay_groups(other.groups, findings);
         self.settings.extend(other.settings);
         self.own.extend(other.own);
         self.unchecked.extend(other.unchecked);
@@ -238,7 +278,7 @@ impl File {
         let written = self.key(&node, None);
         tags::report(&node, &written, findings);
         if lower == OWN {
-            return self.take_own(node.content, &written, findings);
+            return self.take_own(node.content, &written, follows, findings);
         }
         if follows && lower == "hosting-type" {
             // vip-manager's sample config has `hosting-type: basic`, so nearly every file does;
@@ -301,7 +341,13 @@ impl File {
 
     /// Parses and stores the options of the `vip-elector:` mapping. `origin` is the location of its
     /// key.
-    fn take_own(&mut self, content: Content, origin: &Origin, findings: &mut Findings) {
+    fn take_own(
+        &mut self,
+        content: Content,
+        origin: &Origin,
+        follows: bool,
+        findings: &mut Findings,
+    ) {
         let (found, example) = (content.kind(), "vip-elector: {ttl: 10s}");
         let options = match content {
             Content::Mapping(options) => options,
@@ -311,33 +357,45 @@ impl File {
             }
         };
         for option in options {
+            if option.key != GROUPS.name {
+                self.take_option(option, OWN, findings);
+                continue;
+            }
             let origin = self.key(&option, Some(OWN));
-            tags::report(&option, &origin, findings);
-            if option.key == ADDRESSES.name {
-                self.addresses = addresses::read(option.content, &origin, findings);
-                continue;
+            match follows {
+                true => findings.problem_at(GROUPS.name, &origin, Fault::GroupsOfFollower),
+                false => self.take_groups(option.content, &origin, findings),
             }
-            let Some(&name) = OWN_OPTIONS.iter().find(|known| **known == option.key) else {
-                let fault = Fault::unknown_option(&option.key, OWN_OPTIONS);
-                findings.problem_at(&option.key, &origin, fault);
-                continue;
-            };
-            if is_about_health(name) && lacks_a_value(&option.content, LISTS.contains(&name)) {
-                let spelling = format!("{name}: 'VALUE'");
-                if name.starts_with("health-") {
-                    findings.problem_at(name, &origin, Fault::EmptyCheck { spelling });
-                } else {
-                    findings.warning_at(name, &origin, WarningKind::EmptyCheck { spelling });
-                }
+        }
+    }
+
+    /// Parses and stores one of vip-elector's own options. `parent` names the mapping that has it.
+    fn take_option(&mut self, option: Node, parent: &str, findings: &mut Findings) {
+        let origin = self.key(&option, Some(parent));
+        tags::report(&option, &origin, findings);
+        if option.key == ADDRESSES.name {
+            self.addresses = addresses::read(option.content, &origin, findings);
+            return;
+        }
+        let Some(&name) = OWN_OPTIONS.iter().find(|known| **known == option.key) else {
+            let fault = Fault::unknown_option(&option.key, OWN_OPTIONS);
+            return findings.problem_at(&option.key, &origin, fault);
+        };
+        if is_about_health(name) && lacks_a_value(&option.content, LISTS.contains(&name)) {
+            let spelling = format!("{name}: 'VALUE'");
+            if name.starts_with("health-") {
+                findings.problem_at(name, &origin, Fault::EmptyCheck { spelling });
+            } else {
+                findings.warning_at(name, &origin, WarningKind::EmptyCheck { spelling });
             }
-            // An option can occur twice, because YAML treats `vip-elector:` and `VIP-Elector:` as
-            // separate mappings.
-            if let Some(entry) = entry(name, &option.content, origin.clone(), findings)
-                && let Some(earlier) = self.own.insert(name, entry)
-            {
-                let caution = WarningKind::Replaced { other: origin };
-                findings.warning_at(name, &earlier.origin, caution);
-            }
+        }
+        // An option can occur twice, because YAML treats `vip-elector:` and `VIP-Elector:` as
+        // separate mappings.
+        if let Some(entry) = entry(name, &option.content, origin.clone(), findings)
+            && let Some(earlier) = self.own.insert(name, entry)
+        {
+            let caution = WarningKind::Replaced { other: origin };
+            findings.warning_at(name, &earlier.origin, caution);
         }
     }
 

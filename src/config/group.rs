@@ -2,6 +2,7 @@
 //! this host's name in it (`trigger-value`), its VIPs, and its other options.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 use std::{mem, slice};
 
@@ -11,14 +12,17 @@ use vip_store::access::StoreKind;
 use super::describe::Lines;
 use super::file::{File, is_placeholder};
 use super::layers::{PER_GROUP_SETTINGS, Reader};
-use super::options::{ADDRESSES, CHECK_ID, CHECK_MODE, GroupValue, HOSTNAME, MANAGE_VIP, ROUTES};
+use super::options::{
+    ADDRESSES, CHECK_ID, CHECK_MODE, ENABLED, GroupValue, HOSTNAME, MANAGE_VIP, ROUTES,
+};
 use super::origin::{Origin, Sourced, Written};
 use super::process::Process;
 use super::report::{Fault, WarningKind};
 use super::scale::LongTimes;
+use super::service::Service;
 use super::session::{self, SessionOptions};
 use super::text::keyword;
-use super::{Group, address, announce, parse, route};
+use super::{Group, SharedFile, address, announce, parse, route};
 
 /// The maximum length of the trigger value, in bytes. It is limited because the value becomes part
 /// of the store key under which this host registers as a candidate.
@@ -35,6 +39,7 @@ const UNMANAGED: WarningKind = WarningKind::NoEffect {
 /// The parsed settings of one group, possibly incomplete. If a required field is `None`, a problem
 /// was reported.
 pub(super) struct Draft<'a> {
+    /// The group's config file, or its entry in such a file.
     pub(super) file: &'a File,
     pub(super) key: Option<Written>,
     value: Option<Written>,
@@ -42,16 +47,18 @@ pub(super) struct Draft<'a> {
     pub(super) addresses: Vec<address::Draft>,
     routes: Vec<Sourced<route::Owned>>,
     is_routed: bool,
-    /// The group with only its per-group options filled in. `finish` adds the file, trigger key,
-    /// trigger value, VIPs and routes.
+    /// The group without its trigger key, trigger value, VIPs and routes, which `finish` adds.
     pub(super) group: Option<Group>,
     pub(super) session_options: SessionOptions,
     /// The per-group options to list in the `check-config` output, each with its origin.
     options: Vec<(&'static str, Sourced<GroupValue>)>,
+    /// The group's further lines in the `check-config` output, such as an entry's health check.
+    lines: Lines,
 }
 
-/// Reads one group from each file.
-pub(super) fn resolve<'a>(reader: &mut Reader<'a>) -> Vec<Draft<'a>> {
+/// Reads the enabled groups of each file: first the top-level group, then the entries of `groups`.
+/// All top-level groups get `service`.
+pub(super) fn resolve<'a>(reader: &mut Reader<'a>, service: &Service) -> Vec<Draft<'a>> {
     let files = reader.files;
     if reader.flags.has_many_groups() {
         refuse_variables(reader);
@@ -61,8 +68,29 @@ pub(super) fn resolve<'a>(reader: &mut Reader<'a>) -> Vec<Draft<'a>> {
         let interval = (!reader.manage_vip).then_some(INTERVAL);
         session::resolve(reader, interval);
     }
-    let drafts = Vec::from_iter(files.iter().map(|file| Draft::read(reader, file)));
-    reader.files = files;
+    let (mut drafts, is_witness) = (Vec::new(), reader.is_witness);
+    for file in files {
+        reader.files = slice::from_ref(file);
+        let first = drafts.len();
+        for entry in [None].into_iter().chain(file.groups().iter().map(Some)) {
+            (reader.entry, reader.is_witness) = (entry, is_witness);
+            drafts.extend(Draft::read_if_enabled(reader, file, service));
+        }
+        // The file's first group carries the top-level values, even if that group is an entry.
+        let group = drafts.get_mut(first).and_then(|draft| draft.group.as_mut());
+        if let Some(shared) = group.and_then(|group| group.shared_values.as_mut()) {
+            Arc::make_mut(shared).top_level = file.shared_values().cloned();
+        }
+    }
+    (reader.files, reader.entry, reader.is_witness) = (files, None, is_witness);
+    if let (Some(file), [], None) = (files.first(), &drafts[..], reader.flags.directory()) {
+        let origin = file
+            .own(ENABLED.name)
+            .map_or(file.origin(), |entry| entry.origin.clone());
+        reader
+            .findings
+            .problem_at(ENABLED.name, &origin, Fault::NoGroupLeft);
+    }
     drafts
 }
 
@@ -80,8 +108,53 @@ fn refuse_variables(reader: &mut Reader<'_>) {
 }
 
 impl<'a> Draft<'a> {
+    /// Reads [`Reader::entry`], or else the top-level group of `file`. Returns `None` if the group
+    /// does not run on this host.
+    fn read_if_enabled(
+        reader: &mut Reader<'a>,
+        file: &'a File,
+        top_level: &Service,
+    ) -> Option<Self> {
+        let file = reader.entry.unwrap_or(file);
+        let disabled = reader.option(&ENABLED).filter(|enabled| !enabled.value);
+        // A group that is turned off only on this host runs on the others, and needs this host's
+        // support during a store outage.
+        if disabled.is_some() && !(file.sets_enabled_locally() && reader.manage_vip) {
+            return None;
+        }
+        reader.is_witness |= disabled.is_some();
+        let of_process = mem::take(&mut reader.lines);
+        reader.lines.add_option(&ENABLED, disabled.as_ref());
+        let service = match (disabled, reader.entry) {
+            (Some(_), _) => Service::default(),
+            (None, Some(_)) => Service::of_entry(reader),
+            (None, None) => top_level.clone(),
+        };
+        let mut draft = Self::read(reader, file);
+        draft.lines = mem::replace(&mut reader.lines, of_process);
+        draft.lines.append_to_group(service.lines);
+        draft.group = draft.group.map(|mut group| {
+            group.session.check_id.take_if(|_| reader.is_witness);
+            let shared_values = file.shared_values().map(|values| SharedFile {
+                top_level: None,
+                entry: reader.entry.map(|_| values.clone()),
+            });
+            Group {
+                file: file.path.clone(),
+                entry: file.entry_name().map(str::to_owned),
+                is_witness: reader.is_witness,
+                probe: service.probe,
+                health_tls: service.health_tls,
+                hooks: service.hooks,
+                reclaim_after: service.reclaim_after,
+                shared_values: shared_values.map(Arc::new),
+                ..group
+            }
+        });
+        Some(draft)
+    }
+
     fn read(reader: &mut Reader<'a>, file: &'a File) -> Self {
-        reader.files = slice::from_ref(file);
         let is_routed = is_hetzner(reader);
         let interval = (!reader.manage_vip).then(|| {
             check_conversions(reader, file);
@@ -99,6 +172,7 @@ impl<'a> Draft<'a> {
             group,
             session_options: session_opts,
             options: mem::take(&mut reader.group_options),
+            lines: Lines::default(),
         }
     }
 
@@ -112,7 +186,6 @@ impl<'a> Draft<'a> {
     ) -> Option<Group> {
         self.describe(&mut reader.lines);
         let mut group = Group {
-            file: self.file.path.clone(),
             trigger_key: self.key?.value,
             trigger_value: self.value?.value,
             routes: self.routes.into_iter().map(|route| route.value).collect(),
@@ -147,6 +220,7 @@ impl<'a> Draft<'a> {
                 reader.lines.add_to_group(CHECK_MODE.name, Some(&mode));
             }
         }
+        reader.lines.append_to_group(self.lines);
         Some(group)
     }
 
@@ -213,10 +287,18 @@ fn addresses(reader: &mut Reader<'_>, file: &File) -> Vec<address::Draft> {
     drafts
 }
 
+/// Returns a vip-manager setting of the group that is being read.
+fn written(reader: &mut Reader<'_>, setting: &'static str) -> Option<Written> {
+    match reader.uses_top_level(setting) {
+        true => top_level(reader, setting),
+        false => reader.entry?.setting(setting)?.single_value(),
+    }
+}
+
 /// Returns a vip-manager setting from its flag or `VIP_*` variable, or else from the group's file.
 /// If the process can have several groups, group-specific settings such as `ip` come only from the
 /// file.
-fn written(reader: &mut Reader<'_>, setting: &'static str) -> Option<Written> {
+fn top_level(reader: &mut Reader<'_>, setting: &'static str) -> Option<Written> {
     let has_variable = !(reader.flags.has_many_groups() && PER_GROUP_SETTINGS.contains(&setting));
     let variable = has_variable.then(|| reader.vip_environment(setting));
     let in_file = || reader.files.first()?.setting(setting)?.single_value();
@@ -265,7 +347,7 @@ fn is_hetzner(reader: &mut Reader<'_>) -> bool {
 
 fn key(reader: &mut Reader<'_>, file: &File) -> Option<Written> {
     let (name, store) = ("trigger-key", reader.store);
-    let written = written(reader, name);
+    let written = written(reader, name).or_else(|| default_key(reader));
     if reader.follows == Some(Source::Patroni) {
         let written = written.unwrap_or_else(|| Written::default("/leader".to_owned()));
         return reader.parse(name, &written, path);
@@ -276,6 +358,24 @@ fn key(reader: &mut Reader<'_>, file: &File) -> Option<Written> {
         reader.findings.problem_at(name, &file.origin(), fault);
     }
     reader.parse(name, &written?, |text| trigger_key(text, store, example))
+}
+
+/// Returns the default trigger key of the entry that is being read.
+///
+/// There is no default without `machine-file`. Other programs may then use the store, and the
+/// derived key could be theirs.
+fn default_key(reader: &mut Reader<'_>) -> Option<Written> {
+    let entry = reader.entry.filter(|_| reader.has_machine_file())?;
+    default_key_of(entry, &top_level(reader, "trigger-key")?.value)
+}
+
+/// Returns the top-level key `top`, with its last part replaced by the name of `entry`.
+pub(super) fn default_key_of(entry: &File, top: &str) -> Option<Written> {
+    let prefix = top.trim_end_matches(|letter| letter != '/');
+    Some(Written::new(
+        format!("{prefix}{}", entry.entry_name()?),
+        entry.origin(),
+    ))
 }
 
 fn value(reader: &mut Reader<'_>) -> Option<Written> {

@@ -56,6 +56,18 @@ pub struct Hooks {
     pub timeout: Duration,
 }
 
+impl Default for Hooks {
+    fn default() -> Self {
+        Self {
+            on_leader: None,
+            on_standby: None,
+            on_fault: None,
+            on_address: None,
+            timeout: HOOK_TIMEOUT.syntax.default,
+        }
+    }
+}
+
 impl Hooks {
     /// The option that sets [`Self::on_address`].
     pub(crate) const ON_ADDRESS: &str = ON_ADDRESS.name;

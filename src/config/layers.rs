@@ -13,7 +13,7 @@ use super::describe::{Fixed, Lines};
 use super::file::{Entry, File, SETTINGS};
 use super::flags::Flags;
 use super::options::{
-    DCS_TYPE, Flag, GroupValue, INTERFACE, IP, OwnOption, TRIGGER_KEY, follower_flags,
+    DCS_TYPE, Flag, GroupValue, INTERFACE, IP, OwnOption, TRIGGER_KEY, follower_flags, is_inherited,
 };
 use super::origin::{Origin, Sourced, Written};
 use super::report::{Fault, Findings, WarningKind};
@@ -27,6 +27,9 @@ pub(super) struct Reader<'a> {
     /// The config files in which settings are looked up: normally all, but only one group's file
     /// while that group is being read.
     pub(super) files: &'a [File],
+    /// The entry of `groups` that is being read, if any. Its settings take precedence, and only the
+    /// inherited ones are looked up anywhere else.
+    pub(super) entry: Option<&'a File>,
     /// Whether to read the Consul token or etcd password. If not, its file need not exist.
     pub(super) reads_secrets: bool,
 
@@ -35,8 +38,9 @@ pub(super) struct Reader<'a> {
     /// Where the leader is read from in Patroni mode; `None` in election mode.
     pub(super) follows: Option<Source>,
     pub(super) manage_vip: bool,
-    /// Whether this host is a witness. A witness uses the same config file as the other hosts, but
-    /// never has the VIP and does not run the service.
+    /// Whether this host is a witness, of all groups or of the one that is being read. A witness
+    /// uses the same config file as the other hosts, but never has the VIP and does not run the
+    /// service.
     pub(super) is_witness: bool,
 
     pub(super) findings: Findings,
@@ -59,6 +63,7 @@ impl<'a> Reader<'a> {
             flags,
             sources,
             files: &[],
+            entry: None,
             reads_secrets: true,
             store: StoreKind::default(),
             follows: flags.follow.then_some(Source::Key),
@@ -115,6 +120,11 @@ impl<'a> Reader<'a> {
         self.files.iter().any(|file| file.machine_file().is_some())
     }
 
+    /// Returns whether any config file has entries under `groups`.
+    pub(super) fn has_entries(&self) -> bool {
+        self.files.iter().any(|file| !file.groups().is_empty())
+    }
+
     /// Returns the path of the systemd credential `name` (`LoadCredential=` in systemd.exec(5)), if
     /// it was passed. Callers use it only if no vip-elector setting names the secret.
     pub(super) fn credential(&self, name: &'static str) -> Option<Written> {
@@ -129,9 +139,20 @@ impl<'a> Reader<'a> {
         is_passed.then(|| Written::path(&path, Origin::Credential(name)))
     }
 
+    /// Returns whether `setting` is looked up in the flags, the environment and the top level of the
+    /// files. That is always so, except while an entry of `groups` is being read.
+    pub(super) fn uses_top_level(&self, setting: &str) -> bool {
+        self.entry.is_none_or(|entry| {
+            is_inherited(setting) && entry.own(setting).or(entry.setting(setting)).is_none()
+        })
+    }
+
     /// Returns the flag of an option, if it was given.
     pub(super) fn flag<T>(&self, option: &OwnOption<T>) -> Option<Written> {
-        let typed = self.flags.get(option.name)?;
+        let typed = self
+            .flags
+            .get(option.name)
+            .filter(|_| self.uses_top_level(option.name))?;
         Some(Written::new(typed.to_owned(), Origin::Flag(option.flag)))
     }
 
@@ -261,6 +282,9 @@ impl<'a> Reader<'a> {
         setting: &str,
         select: impl Fn(&'a File, &str) -> Option<&'a Entry>,
     ) -> Option<&'a Entry> {
+        if !self.uses_top_level(setting) {
+            return select(self.entry?, setting);
+        }
         let mut entries = self.files.iter().filter_map(|file| select(file, setting));
         let first = entries.next()?;
         for entry in entries.filter(|entry| entry.values(setting) != first.values(setting)) {

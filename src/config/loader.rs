@@ -13,9 +13,10 @@ use super::options::{ADDRESS_LIFETIME, CONFIG_DIR, ETCD_PASSWORD, MANAGE_VIP, PE
 use super::origin::Origin;
 use super::process::Process;
 use super::report::{Fault, Findings, Problem, Problems, Warning, WarningKind};
+use super::service::Service;
 use super::{
-    Config, Flags, Sources, access, address_options, directory, files, follow, group, hooks,
-    ignored_checks, peers, private_etcd, probe, relations, store,
+    Config, Flags, Sources, access, address_options, directory, files, follow, group, hooks, peers,
+    private_etcd, relations, store,
 };
 
 /// Selects between [`super::load`] and [`super::load_without_secrets`].
@@ -40,8 +41,9 @@ pub(super) fn load_up_to(
     } else {
         (files::read(&mut reader), None)
     };
-    if files.len() > max_groups {
-        let (groups, findings) = (files.len(), &mut reader.findings);
+    let groups = files.iter().map(|file| 1 + file.groups().len()).sum();
+    if groups > max_groups {
+        let findings = &mut reader.findings;
         let fault = Fault::TooManyGroups {
             groups,
             max: max_groups,
@@ -74,14 +76,11 @@ fn assemble(reader: &mut Reader<'_>) -> Option<Config> {
     let address_lifetime = reader.get_unless(unmanaged, &ADDRESS_LIFETIME);
     let peer_listen = follow.as_ref().map(|follow| follow.listen);
     let peers = peers::resolve(reader, peer_listen.unwrap_or(PEER_LISTEN.syntax.default));
-    let probe = probe::resolve(reader);
-    let health_tls = access::health::resolve(reader, probe.as_ref().map(|probe| &probe.value));
-    ignored_checks::report(reader);
-    let hooks = hooks::resolve(reader);
+    let service = Service::of_top_level(reader, process.reclaim_after);
     let keeps_privileges = hooks::keeps_privileges(reader);
     let access = access::resolve(reader);
 
-    let drafts = group::resolve(reader);
+    let drafts = group::resolve(reader, &service);
     let directory_warnings = match reader.files {
         [file] if manage_vip && !reader.flags.has_many_groups() => directory::compare(file, reader),
         _ => Vec::new(),
@@ -93,8 +92,7 @@ fn assemble(reader: &mut Reader<'_>) -> Option<Config> {
     // larger than groups.
     let mut groups = Vec::with_capacity(drafts.len());
     for draft in drafts {
-        let mut group = draft.finish(&process, long_times, reader)?;
-        group.session.check_id.take_if(|_| reader.is_witness);
+        let group = draft.finish(&process, long_times, reader)?;
         groups.push(Arc::new(if is_routed { group.routed() } else { group }));
     }
     let mut lines = mem::take(&mut reader.lines);
@@ -114,22 +112,16 @@ fn assemble(reader: &mut Reader<'_>) -> Option<Config> {
         store: reader.store,
         access,
         renewal: Renewal::default(),
-        health_tls,
         follow,
         check_mode: process.check_mode?.value,
         manage_vip: manage_vip && !is_routed,
         kernel_lease: process.kernel_lease?.value,
         address_options,
         address_lifetime,
-        probe: probe
-            .filter(|_| !reader.is_witness)
-            .map(|probe| probe.value),
-        hooks,
         keeps_privileges,
         has_machine_file: reader.has_machine_file(),
         peers,
         spread: process.spread,
-        reclaim_after: process.reclaim_after,
         listen: process.listen,
         metrics: process.metrics,
         log: process.log,

@@ -30,6 +30,7 @@ pub(super) fn complete(mut file: File, reader: &mut Reader<'_>) -> Option<File> 
     let Some(named) = file.machine_file() else {
         return Some(file);
     };
+    file.record_shared_values();
     let path = file.path.with_file_name(&named.value);
     let bytes = reader.read_config(MACHINE_FILE.name, &named, &path)?;
     let findings = &mut reader.findings;
@@ -73,8 +74,8 @@ pub(super) fn complete(mut file: File, reader: &mut Reader<'_>) -> Option<File> 
         let (other, keep) = (other.origin.clone(), "the setting in the shared file");
         findings.problem_at(name, &entry.origin, Fault::SpellingsDiffer { other, keep });
     }
-    file.overlay(machine);
-    file.overlay(local);
+    file.overlay(machine, findings);
+    file.overlay(local, findings);
     Some(file)
 }
 

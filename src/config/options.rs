@@ -96,6 +96,7 @@ option_table! {
     CLIENT_CERT = "client-cert" in Consul("FILE"), Applies, BOTH.on_consul("use --etcd-cert-file");
     /// Private key of --client-cert, PEM
     CLIENT_KEY = "client-key" in Consul("FILE"), Applies, BOTH.on_consul("use --etcd-key-file");
+    ENABLED: bool = "enabled", RestartsGroup(ELECTION), ELECTOR, switch(true);
     /// CA that issued etcd's certificate, PEM [default: from the config file, else the system's CAs]
     ETCD_CA_FILE = "etcd-ca-file" in Etcd("FILE"), Applies, BOTH.on_etcd(CA_FILE.flag);
     /// Client certificate for etcd, PEM; needs --etcd-key-file
@@ -113,6 +114,7 @@ option_table! {
     /// answering ARP or NDP; true: also if it never answered, or --service-port does not respond
     GIVE_UP_WHEN_UNREACHABLE: GiveUp = "give-up-when-unreachable" in Vip("BOOL"), NeedsRestart(ELECTION), ELECTOR,
         GIVE_UP;
+    GROUPS = "groups", Applies, ELECTOR;
     /// CA that issued the certificate of --health-url, PEM [default: the system's CAs]
     HEALTH_CA_FILE = "health-ca-file" in Health("FILE"), Applies, BOTH;
     /// Health check: this shell command must exit with 0
@@ -319,6 +321,41 @@ flag_table! {
     RETRY_NUM = "retry-num" in Follower("NUMBER");
     /// Ignored, as in vip-manager
     RETRY_AFTER = "retry-after" in Follower("MS");
+}
+
+/// The options that an entry of `groups` takes from the top level, unless it sets them itself.
+const INHERITED: [&str; 7] = [
+    LIVENESS_TTL.name,
+    LOCK_DELAY.name,
+    PREEMPT.name,
+    PREEMPT_DELAY.name,
+    PRIORITY.name,
+    RECLAIM_AFTER.name,
+    TTL.name,
+];
+
+/// Returns whether an entry of `groups` takes the option or vip-manager setting `name` from the top
+/// level, unless the entry sets it.
+pub(super) fn is_inherited(name: &str) -> bool {
+    let settings = [INTERFACE, INTERVAL, MANAGER_TYPE, TRIGGER_VALUE].map(|flag| flag.name);
+    INHERITED.contains(&name) || settings.contains(&name)
+}
+
+/// Returns whether an entry of `groups` may set the option `name`.
+pub(super) fn is_for_entries(name: &str) -> bool {
+    let own = [
+        ADDRESSES.name,
+        CHECK_ID.name,
+        ENABLED.name,
+        HOOK_TIMEOUT.name,
+        LABEL.name,
+        ROUTES.name,
+        SERVICE_PORT.name,
+    ];
+    let has_prefix = ["announce-", "health-", "on-"]
+        .iter()
+        .any(|prefix| name.starts_with(prefix));
+    own.contains(&name) || INHERITED.contains(&name) || has_prefix && OWN_OPTIONS.contains(&name)
 }
 
 /// Returns all configuration flags, of both election mode and Patroni mode.

@@ -33,6 +33,14 @@ pub enum Origin {
 }
 
 impl Origin {
+    /// Returns the config file that the value is in, if any.
+    pub(crate) fn file(&self) -> Option<&Path> {
+        let (Self::Key { file, .. } | Self::File(file)) = self else {
+            return None;
+        };
+        Some(file)
+    }
+
     /// Returns this origin with a different line number, to point at one item of a list.
     pub(super) fn at_line(&self, line: u64) -> Self {
         let mut origin = self.clone();

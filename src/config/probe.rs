@@ -20,7 +20,7 @@ use super::text::is_template;
 
 /// The local health check: what it tests, how often, and how many consecutive results change this
 /// host's health.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Probe {
     /// The URL, command, unit, port or interface to check.
     pub what: ProbeTarget,
@@ -37,7 +37,7 @@ pub struct Probe {
 }
 
 /// What a health check tests.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum ProbeTarget {
     /// An `http://` or `https://` URL without credentials. A status of 2xx means healthy.
     Url(Url),

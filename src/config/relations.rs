@@ -12,8 +12,8 @@ use super::duration::Go;
 use super::file::File;
 use super::group::Draft;
 use super::layers::Reader;
-use super::options::{CHECK_ID, CHECK_MODE, KERNEL_LEASE, LIVENESS_TTL, LOCK_DELAY, TTL};
-use super::origin::{Origin, Written};
+use super::options::{CHECK_MODE, KERNEL_LEASE, LIVENESS_TTL, LOCK_DELAY, TTL};
+use super::origin::Origin;
 use super::process::Process;
 use super::report::{Fault, Findings, WarningKind};
 use super::scale::{LongTimes, MANY_GROUPS, MANY_IPV6_ADDRESSES};
@@ -69,9 +69,9 @@ pub(super) fn check(
     for group in groups {
         check_session(store, min_lock_delay, group, findings);
         check_liveness(by_kernel, group, findings);
-        check_consul_check(process, group, &mut earlier, findings);
         check_unique(group, &mut earlier, findings);
     }
+    check_watched(process, groups, findings);
     if store == StoreKind::Etcd {
         check_lock_keys(groups, &earlier, findings);
     }
@@ -115,14 +115,12 @@ fn check_counts(
     Some(times)
 }
 
-/// The trigger keys, VIPs and check IDs of the groups checked so far, for detecting conflicts.
+/// The trigger keys and VIPs of the groups checked so far, for detecting conflicts.
 #[derive(Default)]
 struct Earlier<'a> {
     /// The config file that first used each trigger key and, in `addresses`, each VIP.
     keys: BTreeMap<&'a str, &'a File>,
     addresses: BTreeMap<IpAddr, &'a File>,
-    /// The first check ID seen, and the first one that differs from it.
-    check_ids: [Option<&'a Written>; 2],
 }
 
 /// Checks the TTL and the lock-delay. `least` is the shortest lock-delay that the lease allows.
@@ -168,40 +166,16 @@ fn check_liveness(by_kernel: bool, draft: &Draft<'_>, findings: &mut Findings) {
     }
 }
 
-/// Validates a group's `check-id`, the Consul check that must pass for this host to lead. Whether
-/// groups may use different checks depends on `check-mode`:
-///
-/// - With `watch`, that is an error, because a process can watch only one check.
-/// - With `session`, it works, because each group's session has its own check. It still causes a
-///   warning, because the daemon would not notice when a check's service is put into Consul's
-///   maintenance mode.
-fn check_consul_check<'a>(
-    process: &Process,
-    group: &'a Draft<'_>,
-    earlier: &mut Earlier<'a>,
-    findings: &mut Findings,
-) {
-    let mode = process.check_mode.as_ref();
-    let watched = mode.filter(|mode| mode.value == CheckMode::Watch);
-    let Some(check_id) = &group.session_options.check_id else {
-        if let Some(mode) = watched {
-            let written = mode.with_value(mode.value.name());
-            findings.problem(CHECK_MODE.name, &written, Fault::NothingToWatch);
-        }
-        return;
-    };
-    let mut known = earlier.check_ids.iter().flatten();
-    if let Some(other) = known.find(|other| other.value != check_id.value) {
-        let (name, other) = (CHECK_ID.name, other.origin.clone());
-        match watched {
-            Some(_) => findings.problem(name, check_id, Fault::ChecksToWatch { other }),
-            None => findings.warning(name, check_id, WarningKind::SeveralChecks { other }),
-        }
-    }
-    match &mut earlier.check_ids {
-        [first @ None, _] => *first = Some(check_id),
-        [Some(first), another @ None] if first.value != check_id.value => *another = Some(check_id),
-        [Some(_), _] => {}
+/// Checks that `check-mode: watch` has a check to watch in at least one group.
+fn check_watched(process: &Process, groups: &[Draft<'_>], findings: &mut Findings) {
+    let has_check = |group: &Draft<'_>| group.session_options.check_id.is_some();
+    if let Some(mode) = &process.check_mode
+        && mode.value == CheckMode::Watch
+        && !groups.is_empty()
+        && !groups.iter().any(has_check)
+    {
+        let written = mode.with_value(mode.value.name());
+        findings.problem(CHECK_MODE.name, &written, Fault::NothingToWatch);
     }
 }
 

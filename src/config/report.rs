@@ -173,8 +173,8 @@ impl Error for Problems {}
 impl Problems {
     /// Returns the files that have problems.
     pub(crate) fn files(&self) -> BTreeSet<PathBuf> {
-        let file = |problem: &Problem| match (&problem.origin, &problem.kind) {
-            (Origin::Key { file, .. } | Origin::File(file), _) => Some(file.clone()),
+        let file = |problem: &Problem| match (problem.origin.file(), &problem.kind) {
+            (Some(file), _) => Some(file.to_owned()),
             (_, Fault::Unreadable(_)) => problem.value.as_ref().map(PathBuf::from),
             (_, _) => None,
         };
@@ -192,10 +192,11 @@ impl Problems {
     }
 
     /// If the first problem is a duplicate trigger key or VIP, returns the other config file that
-    /// has it.
+    /// has it. A duplicate within one file does not count.
     pub(crate) fn repeated_file(&self) -> Option<&Origin> {
-        if let Fault::SameKey { other } | Fault::SameAddress { other } = &self.0.first()?.kind {
-            return Some(other);
+        let first = self.0.first()?;
+        if let Fault::SameKey { other } | Fault::SameAddress { other } = &first.kind {
+            return Some(other).filter(|other| other.file() != first.origin.file());
         }
         None
     }

@@ -52,18 +52,21 @@ impl Config {
     /// Returns the settings that limit the rate of store requests and heartbeats, chosen for the
     /// number of groups in this configuration.
     pub(crate) fn pacing(&self) -> Pacing {
-        self.pacing_of(self.groups.len())
+        pacing(self.groups.len(), self.has_many_groups())
     }
 
-    /// Returns the rate limits for store requests and heartbeats that suit a process with `groups`
-    /// groups. That number may differ from the one in this configuration, because a reload can add
-    /// and remove groups.
-    pub(crate) fn pacing_of(&self, groups: usize) -> Pacing {
-        pacing(groups, self.has_many_groups())
+    /// Returns whether a process that starts with this configuration is a large one, with
+    /// [more than 100 groups](MAX_PROMPT_GROUPS). A reload does not change that.
+    ///
+    /// A large process has a thread for the network. It also writes no reports and no host records
+    /// to the store, because they would multiply the number of keys that every host reads.
+    pub(crate) fn is_large(&self) -> bool {
+        self.groups.len() > MAX_PROMPT_GROUPS
     }
 }
 
-fn pacing(groups: usize, may_be_several: bool) -> Pacing {
+/// Returns the rate limits for store requests and heartbeats in a process with `groups` groups.
+pub(crate) fn pacing(groups: usize, may_be_several: bool) -> Pacing {
     let usual = match (groups > MAX_PROMPT_GROUPS, may_be_several) {
         (true, _) => Pacing::LARGE,
         (false, true) => Pacing::SEVERAL,

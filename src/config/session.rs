@@ -2,6 +2,7 @@
 //! settings.
 
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
 use vip_core::election::lease::{DIRECT_LOCK_DELAY, MAX_LOCK_DELAY};
@@ -93,8 +94,8 @@ impl Config {
 /// groups. If vip-manager manages the VIP, `interval` is its polling interval. If this daemon does,
 /// `interval` is `None`.
 ///
-/// The caller must still fill in the returned group's file name, trigger key, trigger value and
-/// VIPs. No group is returned only if a problem was reported.
+/// The caller must still fill in the returned group's file name, trigger key, trigger value,
+/// VIPs, health check and hooks. No group is returned only if a problem was reported.
 pub(super) fn resolve(
     reader: &mut Reader<'_>,
     interval: Option<Duration>,
@@ -121,12 +122,20 @@ pub(super) fn resolve(
         reader.warn_without_effect(SERVICE_PORT.name, service_port.as_ref(), MANAGE_VIP.name);
         options.check_against_interval(interval, reader);
     }
-    if !preempts {
+    // An entry may turn `preempt` off, and still inherit the top level's `preempt-delay`.
+    if !preempts && !(reader.entry.is_some() && reader.uses_top_level(PREEMPT_DELAY.name)) {
         reader.warn_without_effect(PREEMPT_DELAY.name, preempt_delay.as_ref(), PREEMPT.name);
     }
     let liveness_ttl = options.liveness_ttl.as_ref().map(|ttl| ttl.value.duration);
     let group = options.session(interval.is_none()).map(|session| Group {
         file: PathBuf::new(),
+        entry: None,
+        is_witness: false,
+        probe: None,
+        health_tls: Arc::default(),
+        hooks: Arc::default(),
+        reclaim_after: None,
+        shared_values: None,
         trigger_key: String::new(),
         trigger_value: String::new(),
         vips: Vec::new(),

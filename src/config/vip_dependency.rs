@@ -24,8 +24,8 @@ pub(crate) enum VipDependency {
 }
 
 impl Config {
-    /// Returns the settings that depend on a VIP. The health checks and the endpoints apply to all
-    /// groups of the process, so the VIPs of all these groups count.
+    /// Returns the settings that depend on a VIP. A health check may connect to the VIP of a group
+    /// that does not use the check. The endpoints apply to all groups.
     ///
     /// `is_permanent` returns whether this host has an IP address even while it does not lead. It
     /// also gets the interface on which the leader adds that VIP, if the interface is known.
@@ -40,13 +40,11 @@ impl Config {
                 && !group.is_routed
                 && !is_permanent(address, managed.map(|vip| vip.interface.as_str()))
         };
-        let parts = self.probe.iter().flat_map(|probe| probe.what.parts());
-        let checks = parts.filter_map(|part| {
-            let (option, address) = (part.option(), address_of(part)?);
-            let mut groups = self.groups.iter();
-            groups
-                .any(|group| moves_with(group, address.ip()))
-                .then_some(VipDependency::Check { option, address })
+        let checks = self.groups.iter().flat_map(|group| {
+            group.checks().filter_map(|check| {
+                let (option, address) = (check.option(), address_of(check)?);
+                moves_with(group, address.ip()).then_some(VipDependency::Check { option, address })
+            })
         });
         let endpoints = self.access.endpoints.iter().map(Endpoint::ip);
         let endpoints: Vec<_> = endpoints.collect::<Option<_>>().unwrap_or_default();

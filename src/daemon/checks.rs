@@ -17,14 +17,15 @@ use vip_store::admin::Admin;
 use vip_store::consul::rule::Rule;
 use vip_store::servers::{Server, StoreHealth};
 
+use super::active_config::Newest;
 use super::certificates::Reach;
 use super::companion::CompanionChecks;
 use super::links;
 use super::store::AdminClient;
 use super::stray_vips::StrayVips;
-use crate::config::{Group, Hooks};
+use crate::config::Group;
 use crate::follow::{Cluster, Source};
-use crate::health::GroupChecks;
+use crate::health::GroupHealths;
 use crate::interfaces::{has_link_to, lacks_address, only_dead_link};
 use crate::peers::own::has_address;
 use crate::private_etcd::{FREE_DISK_SPACE, is_disk_nearly_full};
@@ -329,11 +330,10 @@ pub(super) async fn of_patroni(
 /// host's reports in the store up to date.
 pub(super) async fn of_host(
     registry: StatusRegistry,
-    groups: watch::Receiver<Vec<Arc<Group>>>,
-    hooks: watch::Receiver<Hooks>,
+    config: Newest,
     kernel: Option<Arc<SharedKernel>>,
     store: Option<AdminClient>,
-    polled: GroupChecks,
+    polled: GroupHealths,
 ) {
     let (mut findings, mut symptoms) = (registry.checks.subscribe(), ProblemTimers::default());
     let mut writes_at = Instant::now();
@@ -349,12 +349,13 @@ pub(super) async fn of_host(
         let lasting = store
             .is_some()
             .then(|| symptoms.persistent_codes(&verdicts(&registry), clock::now()));
-        let configured = groups.borrow().clone();
+        let configured = config.borrow().groups.clone();
         companion.check_manager(&configured).await;
-        let has_standby_hook = hooks.borrow().on_standby.is_some();
-        let companions = companion.check_vips(&registry, &configured, has_standby_hook);
+        let companions = companion.check_vips(&registry, &configured);
         let of_group = |group: &Arc<Group>| {
             let mut reasons = match &kernel {
+                // A witness never adds routes.
+                Some(_) if group.is_witness => Vec::new(),
                 Some(kernel) => of_routes(group, kernel),
                 None => of_vip_manager(group, companion.manager.is_stopped, store.is_some()),
             };

@@ -7,7 +7,6 @@ use tokio::sync::{Semaphore, watch};
 use tracing::{info, warn};
 use vip_base::clock::BootClock;
 use vip_base::lock::lock;
-use vip_core::election::health::Health;
 use vip_core::election::machine::new_addresses::NewAddressCheck;
 use vip_core::election::pacing::Pacing;
 use vip_core::election::session_record::PreviousSession;
@@ -15,6 +14,7 @@ use vip_core::election::voters::MachineId;
 use vip_core::sharing::{CHANGES, OPERATIONS};
 use vip_store::connection::{Connection, LockToConfirm, Published};
 
+use super::active_config::Newest;
 use super::addresses::GroupAddresses;
 use super::group_runtime::GroupRuntime;
 use super::instance_lock::HostLocks;
@@ -23,8 +23,8 @@ use super::plan::{GroupPlan, Host, Scale, session_settings};
 use super::reservations::{AddressReservation, AddressReservations};
 use super::store::StoreConnection;
 use super::{Error, setup};
-use crate::config::{Config, Group, Hooks};
-use crate::health::GroupChecks;
+use crate::config::{Config, Group};
+use crate::health::GroupHealths;
 use crate::history::Histories;
 use crate::logging::code;
 use crate::peers::wire::group_id;
@@ -51,6 +51,7 @@ pub(super) const HANDOVERS: usize = CHANGES * (OPERATIONS / 4);
 pub(super) struct ProcessContext {
     /// The configuration at startup. Read only those settings from it that a reload cannot change.
     pub(super) config: Config,
+    pub(super) newest: Newest,
     pub(super) directory: RuntimeDirectory,
     pub(super) disk: Disk,
     pub(super) store: StoreConnection,
@@ -65,10 +66,7 @@ pub(super) struct ProcessContext {
     pub(super) host_checks: watch::Receiver<Arc<Checks>>,
     pub(super) clock: BootClock,
     pub(super) peer_network: PeerNetwork,
-    pub(super) health: watch::Receiver<Health>,
-    pub(super) checks: GroupChecks,
-    pub(super) hooks: watch::Receiver<Hooks>,
-    pub(super) has_machine_file: watch::Receiver<bool>,
+    pub(super) healths: GroupHealths,
     pub(super) histories: Arc<Histories>,
     pub(super) reservations: AddressReservations,
     /// The locks that exclude other vip-elector processes on this host. `None` if they are
@@ -84,10 +82,14 @@ pub(super) struct ProcessContext {
 }
 
 impl ProcessContext {
-    /// Updates the timing parameters for this number of groups. Call this before starting any of
+    /// Updates the timing parameters for the groups of `config`. Call this before starting any of
     /// them.
-    pub(super) fn expect_groups(&self, groups: &[Arc<Group>]) {
-        *lock(&self.scale) = Scale::of(&self.config, groups);
+    pub(super) fn expect_groups(&self, config: &Config) {
+        let mut scale = lock(&self.scale);
+        *scale = Scale::of(config, Some(&scale));
+        if self.machine.is_some() && scale.pacing.vouches {
+            self.healths.expect_vouching();
+        }
     }
 
     /// Returns the intervals and limits for a group that starts now, which depend on the number of
@@ -154,10 +156,7 @@ impl ProcessContext {
             reason: Arc::new(move || seen.borrow().public_reason()),
             since: Box::new(move || role.borrow().since),
         };
-        let health = match &plan.polled_check {
-            Some(check) => self.checks.subscribe(check),
-            None => self.health.clone(),
-        };
+        let health = self.healths.subscribe(group.name());
         let settings = plan.binding_settings(contact);
         let lock = LockToConfirm {
             key: group.trigger_key.as_str().into(),
@@ -183,7 +182,7 @@ impl ProcessContext {
             process: self.process,
             prober: Arc::clone(&self.prober),
             host_checks: self.host_checks.clone(),
-            new_address_check: match *self.has_machine_file.borrow() {
+            new_address_check: match self.newest.borrow().has_machine_file {
                 true => NewAddressCheck::FullWait,
                 false => NewAddressCheck::SingleProbe,
             },
@@ -198,7 +197,10 @@ impl ProcessContext {
     fn log_start(&self, plan: &GroupPlan) {
         let (group, lease_params) = (&plan.group, plan.lease_params);
         let session = &group.session;
-        if !self.host().has_fence && self.config.raises_lock_delay_without_fence(session) {
+        if !self.host().has_fence
+            && !group.is_witness
+            && self.config.raises_lock_delay_without_fence(session)
+        {
             self.lock_delay_warning.call_once(|| {
                 warn!(
                     "this host has no nftables fence, so it uses a lock-delay of {:?} instead of \

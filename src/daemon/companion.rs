@@ -66,8 +66,11 @@ impl CompanionChecks {
         &mut self,
         registry: &StatusRegistry,
         groups: &[Arc<Group>],
-        has_standby_hook: bool,
     ) -> BTreeMap<String, Companion> {
+        let hooked = groups
+            .iter()
+            .filter(|group| group.hooks.on_standby.is_some());
+        let hooked = BTreeSet::from_iter(hooked.map(|group| group.name()));
         let managers = groups
             .iter()
             .filter_map(|group| Some((group.name(), Manager::of(group)?)));
@@ -80,6 +83,7 @@ impl CompanionChecks {
         for snapshot in &registry.groups().borrow().present {
             let snapshot = snapshot.borrow();
             if let Some(manager) = managers.get(snapshot.about.group.as_str()) {
+                let has_standby_hook = hooked.contains(snapshot.about.group.as_str());
                 let found = self.check_group(manager, &snapshot, has_standby_hook);
                 findings.insert(snapshot.about.group.clone(), found);
             }

@@ -8,11 +8,12 @@ use std::time::Duration;
 
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{UnixListener, UnixStream};
-use tokio::sync::{mpsc, oneshot, watch};
+use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 use tracing::warn;
 
+use super::active_config::Newest;
 use super::reload::ReloadRequest;
 use crate::config::Texts;
 use crate::runtime::RuntimeDirectory;
@@ -60,15 +61,11 @@ impl ControlSocket {
     }
 
     /// Serves requests until the future is dropped.
-    pub(super) async fn serve(
-        self,
-        reloads: mpsc::Sender<ReloadRequest>,
-        texts: watch::Receiver<Arc<Texts>>,
-    ) {
+    pub(super) async fn serve(self, reloads: mpsc::Sender<ReloadRequest>, config: Newest) {
         let mut connections = JoinSet::new();
         loop {
             if let Ok((stream, _)) = self.listener.accept().await {
-                let texts = Arc::clone(&texts.borrow());
+                let texts = Arc::clone(&config.borrow().texts);
                 connections.spawn(answer(stream, reloads.clone(), texts));
             }
             if connections.len() >= CONNECTIONS {

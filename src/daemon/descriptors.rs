@@ -25,6 +25,11 @@ const FDS_PER_HOOK: usize = 2;
 /// process: one for the guard's input and one for the process.
 const FDS_PER_GUARD: usize = 2;
 
+/// The file descriptors needed per running health check, in the worst case: a command with a guard
+/// process. [`FDS_PER_PROCESS`] has room for [`SPARE_CHECKS`] checks.
+const FDS_PER_CHECK: usize = FDS_PER_HOOK + FDS_PER_GUARD;
+const SPARE_CHECKS: usize = 8;
+
 /// The number of file descriptors that a configuration needs, and the process's limit.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct OpenFiles {
@@ -65,10 +70,11 @@ impl OpenFiles {
     /// Computes how many file descriptors `config` needs, and reads this process's hard limit.
     pub(crate) fn of(config: &Config) -> Self {
         let limit = getrlimit(Resource::RLIMIT_NOFILE).map_or(RLIM_INFINITY, |(_, hard)| hard);
-        let mut files = Self::new(config.groups.len(), config.hooks.has_any(), limit);
-        if config.hooks.has_any() && config.keeps_privileges {
+        let mut files = Self::new(config.groups.len(), config.has_hooks(), limit);
+        if config.has_hooks() && config.keeps_privileges {
             files.needed += files.groups * FDS_PER_GUARD;
         }
+        files.needed += config.checks().len().saturating_sub(SPARE_CHECKS) * FDS_PER_CHECK;
         files
     }
 

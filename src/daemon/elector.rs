@@ -8,10 +8,10 @@ use tokio::sync::{Semaphore, watch};
 use tracing::info;
 use vip_base::clock::BootClock;
 use vip_base::runtime_thread::RuntimeThread;
-use vip_core::election::health::Health;
 use vip_core::election::voters::MachineId;
 use vip_store::connection::Connection;
 
+use super::active_config::Newest;
 use super::certificates::Reach;
 use super::common::{HANDOVERS, ProcessContext};
 use super::descriptors::{self, OpenFiles};
@@ -22,10 +22,9 @@ use super::plan::Scale;
 use super::services::Services;
 use super::shutdown::{Shutdown, ShutdownAction};
 use super::store::{self, StoreConnection};
-use super::supervisor::FailurePolicy;
 use super::threads::{self, WorkerThreads};
 use super::{Error, checks, enrol, group_runtime, host_reasons, moves, setup, vip_records};
-use crate::config::{Config, Group, KernelLease};
+use crate::config::{Config, KernelLease};
 use crate::peers::own;
 use crate::status::socket::StatusSocket;
 use crate::systemd::Notification;
@@ -56,8 +55,7 @@ pub(super) async fn supervise(
     services
         .open_kernel(&config, config.kernel_lease, addresses)
         .await?;
-    let (health_tx, health) = watch::channel(Health::Unknown);
-    let common = Arc::new(context(&config, &services, store.clone(), health)?);
+    let common = Arc::new(context(&config, &services, store.clone())?);
     start_peer_network(&mut services, &common.peer_network, network.as_ref());
     let history = Arc::new(HistoryWriter {
         histories: Arc::clone(&common.histories),
@@ -72,45 +70,47 @@ pub(super) async fn supervise(
         reach,
         false,
     ));
-    // A process with more than 100 groups, recognised by its separate network thread, writes no
-    // status reports to the store. They would double the number of keys that every host reads.
-    let reporting = network.is_none().then(|| store.admin());
-    services.start_checks(&config, reporting, common.checks.clone());
+    let reporting = (!config.is_large()).then(|| store.admin());
+    services.start_checks(reporting, common.healths.clone());
     services.open_control().await;
 
-    let (name, failing) = match (config.groups.as_slice(), &config.directory) {
-        ([group], None) => (group.name().to_owned(), FailurePolicy::EndsTheProcess),
-        (_, _) => ("all".to_owned(), FailurePolicy::IsTriedAgain),
+    common.expect_groups(&config);
+    let name = match config.groups.as_slice() {
+        [group] if !config.has_many_groups() => group.name().to_owned(),
+        _ => "all".to_owned(),
     };
-    let settings = &services.settings;
-    let (sources, tls) = (settings.health.subscribe(), settings.health_tls.subscribe());
-    let (checks, checked_store) = (common.checks.clone(), store.clone());
-    services.tasks.spawn(async move {
-        health::run(&name, sources, tls, &checks, checked_store, health_tx).await
-    });
-    let mut groups = Groups::new(Arc::clone(&common), failing, services.snapshots.clone());
-    groups.take(&config.groups).await?;
+    let sources = services.active.derive(health::Sources::of);
+    let (healths, checked_store) = (common.healths.clone(), store.clone());
+    services
+        .tasks
+        .spawn(async move { health::run(&name, sources, &healths, checked_store).await });
+    let mut groups = Groups::new(Arc::clone(&common), services.snapshots.clone());
+    groups.take(&config).await?;
     services.clear_leftovers();
-    start_store_tasks(&mut services, &common, network.is_some());
+    start_store_tasks(&mut services, &common);
 
-    let (newest, systemd) = (
-        services.settings.groups.subscribe(),
-        services.systemd.clone(),
-    );
+    let (newest, systemd) = (services.active.subscribe(), services.systemd.clone());
     let replace = move |(access, reach)| {
         store.replace_access(access);
         reach_tx.send_replace(reach);
     };
     let prepare = |config: &Config| Ok((store::access(config)?, Reach::of(config)));
     let prober = Some(Arc::clone(&common.prober));
-    let (mut shutdown, _tasks) = services.serve(config, prober, prepare, replace);
-    if common.config.lacks_health_check() {
+    let (mut shutdown, _tasks) = services.serve(prober, prepare, replace);
+    let mut unchecked = config
+        .groups
+        .iter()
+        .filter(|group| config.lacks_health_check(group));
+    if let Some(first) = unchecked.next() {
+        let is_one_of_several = 1 + unchecked.count() < config.groups.len();
         info!(
+            group = is_one_of_several.then(|| first.name()),
             "no health check is configured, so this host keeps the VIP even if its service stops; \
              set {}",
             wording::store().health_checks
         );
     }
+    drop(config);
     systemd.send_notification(&Notification::Ready);
 
     let Some(ended) = run_groups(&mut groups, newest, &history, &mut shutdown).await else {
@@ -134,11 +134,11 @@ fn context(
     config: &Config,
     services: &Services,
     store: StoreConnection,
-    health: watch::Receiver<Health>,
 ) -> Result<ProcessContext, Error> {
-    let (kernel, settings) = (&services.kernel, &services.settings);
+    let kernel = &services.kernel;
     Ok(ProcessContext {
         config: config.clone(),
+        newest: services.active.subscribe(),
         directory: services.directory.clone(),
         prober: Arc::new(Prober::new(kernel.clone())),
         host_checks: services.registry.checks.subscribe(),
@@ -149,15 +149,12 @@ fn context(
         machine: machine(config),
         kernel: kernel.clone(),
         clock: BootClock::open().map_err(setup("a timer"))?,
-        health,
-        checks: health::GroupChecks::default(),
-        hooks: settings.hooks.subscribe(),
-        has_machine_file: settings.has_machine_file.subscribe(),
+        healths: health::GroupHealths::default(),
         histories: Arc::default(),
         reservations: services.reservations.clone(),
         presence: services.presence.clone(),
         socket: StatusSocket::new(services.registry.clone()),
-        scale: Mutex::new(Scale::of(config, &config.groups)),
+        scale: Mutex::new(Scale::of(config, None)),
         lock_delay_warning: Once::new(),
         handover_permits: Arc::new(Semaphore::new(HANDOVERS)),
     })
@@ -169,7 +166,7 @@ fn start_peer_network(
     peers: &PeerNetwork,
     thread: Option<&RuntimeThread>,
 ) {
-    let (tasks, settings) = (&mut services.tasks, &services.settings);
+    let tasks = &mut services.tasks;
     if let Some(delivering) = peers.deliver() {
         match thread {
             Some(thread) => tasks.spawn_on(delivering, thread.runtime()),
@@ -180,20 +177,19 @@ fn start_peer_network(
         tasks.spawn(following);
     }
     if let Some(checks) = peers.checks() {
-        let (groups, health) = (settings.groups.subscribe(), settings.health.subscribe());
-        tasks.spawn(checks.run(services.registry.clone(), groups, health));
+        tasks.spawn(checks.run(services.registry.clone(), services.active.subscribe()));
     }
 }
 
 /// Starts the background tasks, other than the elections, that use the store.
-fn start_store_tasks(services: &mut Services, common: &ProcessContext, is_large: bool) {
+fn start_store_tasks(services: &mut Services, common: &ProcessContext) {
     let Services {
         tasks,
         registry: board,
-        settings,
+        active,
         ..
     } = services;
-    let store = &common.store;
+    let (store, is_large) = (&common.store, common.config.is_large());
     if is_large {
         tasks.spawn(threads::trim_heap());
     } else {
@@ -203,21 +199,15 @@ fn start_store_tasks(services: &mut Services, common: &ProcessContext, is_large:
         tasks.spawn(enrol::run(board.clone(), store.admin()));
     }
     if common.config.manage_vip {
-        let has_machine_file = settings.has_machine_file.subscribe();
         tasks.spawn(vip_records::run(
             board.clone(),
             store.admin(),
             is_large,
-            has_machine_file,
+            active.subscribe(),
         ));
     }
     tasks.spawn(store.clone().follow_credentials());
-    tasks.spawn(moves::run(
-        board.clone(),
-        store.admin(),
-        settings.reclaim_after.subscribe(),
-        settings.spread.subscribe(),
-    ));
+    tasks.spawn(moves::run(board.clone(), store.admin(), active.subscribe()));
     tasks.spawn(host_reasons::run(board.host_reasons(), store.admin()));
 }
 
@@ -225,7 +215,7 @@ fn start_store_tasks(services: &mut Services, common: &ProcessContext, is_large:
 /// ended them. Returns `None` if the process must exit without waiting for them.
 async fn run_groups(
     groups: &mut Groups,
-    mut newest: watch::Receiver<Vec<Arc<Group>>>,
+    mut newest: Newest,
     history: &HistoryWriter,
     shutdown: &mut Shutdown,
 ) -> Option<Result<(), Error>> {
@@ -244,7 +234,7 @@ async fn run_groups(
             }
             Ok(()) = newest.changed(), if !is_stopping => {
                 let wanted = newest.borrow_and_update().clone();
-                history.groups.store(wanted.len(), Ordering::Relaxed);
+                history.groups.store(wanted.groups.len(), Ordering::Relaxed);
                 ended = groups.take(&wanted).await;
             }
             order = shutdown.next_action() => match order {

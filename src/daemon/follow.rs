@@ -84,7 +84,14 @@ pub(super) async fn supervise(
     let (kernel, id) = (services.kernel.clone(), wire::id_of(group.addresses()));
     let peers = open_peers(&config, id, &source, kernel.as_deref())?;
 
-    let (hooks, mut hooked) = (services.settings.hooks.subscribe(), JoinSet::new());
+    let hooks = services.active.derive(|config| {
+        config
+            .groups
+            .first()
+            .map(|group| Hooks::clone(&group.hooks))
+            .unwrap_or_default()
+    });
+    let mut hooked = JoinSet::new();
     let telling = hooks::run_hooks(hooks.clone(), snapshot.clone(), FirstReport::TheBeginning);
     hooked.spawn(telling);
     let health = start_probe(&mut services, name);
@@ -99,7 +106,7 @@ pub(super) async fn supervise(
         source_tx.send_replace(Arc::new(source));
         reach_tx.send_replace(reach);
     };
-    let (mut shutdown, _tasks) = services.serve(config, None, prepare, replace);
+    let (mut shutdown, _tasks) = services.serve(None, prepare, replace);
 
     let (vips, has_peers) = (kernel.as_ref(), peers.is_some());
     let knows_peers = has_peers && source.has_members();
@@ -220,7 +227,7 @@ impl ClusterWatch {
             .tasks
             .spawn(checks::of_store(registry.clone(), store, reach, true));
         services.tasks.spawn(patroni);
-        services.start_checks(config, None, health::GroupChecks::default());
+        services.start_checks(None, health::GroupHealths::default());
         reach_tx
     }
 }
@@ -265,11 +272,14 @@ fn abilities(
 }
 
 fn start_probe(services: &mut Services, name: String) -> watch::Receiver<Health> {
-    let ((health_tx, health), settings) = (watch::channel(Health::Unknown), &services.settings);
-    let (probes, tls) = (settings.health.subscribe(), settings.health_tls.subscribe());
+    let (sources, healths) = (
+        services.active.derive(health::Sources::of),
+        health::GroupHealths::default(),
+    );
+    let health = healths.subscribe(&name);
     services
         .tasks
-        .spawn(async move { health::run_probe(&name, probes, tls, health_tx).await });
+        .spawn(async move { health::run_probes(&name, sources, &healths).await });
     health
 }
 

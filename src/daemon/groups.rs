@@ -15,9 +15,9 @@ use vip_store::connection::{Connection, LockToConfirm};
 use super::common::ProcessContext;
 use super::stop::Stop;
 use super::store::StoreConnection;
-use super::supervisor::{FailurePolicy, GroupSupervisor, about};
+use super::supervisor::{GroupSupervisor, about};
 use super::{Error, stop};
-use crate::config::{Group, Hooks};
+use crate::config::{Config, Group, Hooks};
 use crate::hooks::{self, FirstReport};
 use crate::status::Role;
 use crate::status::registry::GroupSnapshots;
@@ -35,7 +35,6 @@ const MAX_LOCK_READS: usize = 6;
 /// The groups of this process.
 pub(super) struct Groups {
     common: Arc<ProcessContext>,
-    failing: FailurePolicy,
     /// The configured groups in configuration order, followed by removed groups that are still
     /// stopping.
     groups: Vec<GroupHandle>,
@@ -58,20 +57,18 @@ struct GroupHandle {
     name: String,
     wanted: watch::Sender<Option<Arc<Group>>>,
     snapshot: watch::Receiver<Snapshot>,
-    /// Whether the task that runs this group's hooks has been started.
-    has_hooks: bool,
+    /// Sends the group's hooks to the task that runs them. `None` until the group has had a hook.
+    hooks: Option<watch::Sender<Hooks>>,
 }
 
 impl Groups {
     /// Creates an empty set of groups, whose status will be published through `snapshots`.
     pub(super) fn new(
         common: Arc<ProcessContext>,
-        failing: FailurePolicy,
         snapshots: watch::Sender<GroupSnapshots>,
     ) -> Self {
         Self {
             common,
-            failing,
             groups: Vec::new(),
             supervisors: JoinSet::new(),
             hooks: JoinSet::new(),
@@ -88,18 +85,20 @@ impl Groups {
     ///
     /// # Errors
     ///
-    /// Fails if a group fails and the failure policy is to exit the process.
-    pub(super) async fn take(&mut self, groups: &[Arc<Group>]) -> Result<(), Error> {
+    /// Fails if a group fails and is the only one.
+    pub(super) async fn take(&mut self, config: &Config) -> Result<(), Error> {
+        let groups = &config.groups;
         self.common.peer_network.set_vips(groups);
         self.common.prober.set_groups(groups);
-        self.common.expect_groups(groups);
+        self.common.expect_groups(config);
         let before = std::mem::take(&mut self.groups).into_iter();
         let mut before: BTreeMap<String, GroupHandle> =
             before.map(|handle| (handle.name.clone(), handle)).collect();
         let mut new = Vec::new();
         for group in groups {
             consume_budget().await;
-            if let Some(handle) = before.remove(group.name()) {
+            if let Some(mut handle) = before.remove(group.name()) {
+                handle.set_hooks(&group.hooks, &mut self.hooks, FirstReport::NowOn);
                 handle.wants(group);
                 self.groups.push(handle);
             } else {
@@ -110,10 +109,6 @@ impl Groups {
         for gone in before.into_values() {
             gone.wants_none();
             self.groups.push(gone);
-        }
-        // Start the hook tasks of existing groups, in case this reload has added the first hooks.
-        for handle in &mut self.groups {
-            handle.start_hooks(&self.common.hooks, &mut self.hooks, FirstReport::NowOn);
         }
         self.publish();
         prepared?;
@@ -220,7 +215,7 @@ impl Groups {
     ///
     /// # Errors
     ///
-    /// Fails if the group failed and the failure policy is to exit the process.
+    /// Fails if the group failed and is the only one.
     pub(super) async fn ended(&mut self) -> Option<Result<String, Error>> {
         Some(match self.supervisors.join_next().await? {
             Ok((name, result)) => result.map(|()| name),
@@ -234,7 +229,7 @@ impl Groups {
     ///
     /// # Errors
     ///
-    /// Fails if the group cannot be restarted and the failure policy is to exit the process.
+    /// Fails if the group cannot be restarted and is the only one.
     pub(super) async fn remove_or_restart(&mut self, name: &str) -> Result<(), Error> {
         while self.hooks.try_join_next().is_some() {}
         if self.is_stopping {
@@ -261,8 +256,13 @@ impl Groups {
         while self.hooks.join_next().await.is_some() {}
     }
 
-    pub(super) fn hook_timeout(&self) -> Duration {
-        self.common.hooks.borrow().timeout
+    /// Returns the longest timeout of any group's hooks.
+    fn hook_timeout(&self) -> Duration {
+        let hooks = self.groups.iter().flat_map(|handle| &handle.hooks);
+        hooks
+            .map(|hooks| hooks.borrow().timeout)
+            .max()
+            .unwrap_or_default()
     }
 
     /// Adds a group, and returns its supervisor, which does not run yet.
@@ -276,11 +276,11 @@ impl Groups {
             name: group.name().to_owned(),
             wanted,
             snapshot: seen,
-            has_hooks: false,
+            hooks: None,
         };
-        handle.start_hooks(&common.hooks, &mut self.hooks, FirstReport::TheBeginning);
+        handle.set_hooks(&group.hooks, &mut self.hooks, FirstReport::TheBeginning);
         self.groups.push(handle);
-        GroupSupervisor::new(common, plan, newest, snapshot_tx, self.failing)
+        GroupSupervisor::new(common, plan, newest, snapshot_tx)
     }
 
     fn spawn(&mut self, mut supervisor: GroupSupervisor) {
@@ -300,17 +300,17 @@ impl Groups {
 }
 
 impl GroupHandle {
-    /// Starts a task for the hooks of this group, if hooks are configured and it has no such task
-    /// yet.
-    fn start_hooks(
-        &mut self,
-        hooks: &watch::Receiver<Hooks>,
-        tasks: &mut JoinSet<()>,
-        from: FirstReport,
-    ) {
-        if !self.has_hooks && hooks.borrow().has_any() {
-            tasks.spawn(hooks::run_hooks(hooks.clone(), self.snapshot.clone(), from));
-            self.has_hooks = true;
+    /// Makes `hooks` the group's hooks. Starts a task for them if the group needs its first one.
+    fn set_hooks(&mut self, hooks: &Hooks, tasks: &mut JoinSet<()>, from: FirstReport) {
+        if let Some(sender) = &self.hooks {
+            sender.send_replace(hooks.clone());
+        } else if hooks.has_any() {
+            let sender = self.hooks.insert(watch::Sender::new(hooks.clone()));
+            tasks.spawn(hooks::run_hooks(
+                sender.subscribe(),
+                self.snapshot.clone(),
+                from,
+            ));
         }
     }
 

@@ -1,16 +1,17 @@
 //! Driver: requests automatic switchovers for `--reclaim-after` and `--spread`, in the same way as
 //! an operator's command does.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::sync::watch;
 use tracing::{debug, info, warn};
 use vip_base::clock;
 use vip_core::election::balance::Move;
 use vip_core::election::moves::{Balancer, Reclaim, Standing};
 use vip_store::admin::Admin;
 
+use super::active_config::Newest;
 use crate::status::registry::StatusRegistry;
 use crate::status::snapshot::Snapshot;
 
@@ -18,21 +19,32 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const CALL_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Requests switchovers as they become due, until the future is dropped.
-pub(super) async fn run(
-    registry: StatusRegistry,
-    store: impl Admin,
-    reclaim_after: watch::Receiver<Option<Duration>>,
-    spreads: watch::Receiver<bool>,
-) {
-    let (mut reclaim, mut balancer) = (Reclaim::default(), Balancer::default());
+pub(super) async fn run(registry: StatusRegistry, store: impl Admin, config: Newest) {
+    let (mut reclaims, mut balancer) = (BTreeMap::<String, Reclaim>::new(), Balancer::default());
     loop {
         clock::tick(CHECK_INTERVAL).await;
-        let (now, after, spreads) = (clock::now(), *reclaim_after.borrow(), *spreads.borrow());
-        let groups = match after.is_some() || spreads {
+        let (now, config) = (clock::now(), Arc::clone(&config.borrow()));
+        let delays = config
+            .groups
+            .iter()
+            .filter_map(|group| Some((group.name(), group.reclaim_after?)));
+        let (delays, spreads) = (BTreeMap::from_iter(delays), config.spread);
+        reclaims.retain(|group, _| delays.contains_key(group.as_str()));
+        let groups = match !delays.is_empty() || spreads {
             true => registry.collect(|group| [standing(group)]),
             false => Vec::new(),
         };
-        for Standing { group, own, .. } in reclaim.due(now, after, &groups) {
+        for standing @ Standing { group, own, .. } in &groups {
+            let Some(after) = delays.get(group.as_str()).copied() else {
+                continue;
+            };
+            let reclaim = reclaims.entry(group.clone()).or_default();
+            if reclaim
+                .due(now, Some(after), std::slice::from_ref(standing))
+                .is_empty()
+            {
+                continue;
+            }
             let by = format!("reclaim-after on {own}");
             match store
                 .request_switchover(group, Some(own), &by, CALL_TIMEOUT)

@@ -6,7 +6,6 @@ mod firewall;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 use vip_base::clock::tick;
 use vip_base::lock::lock;
@@ -16,10 +15,10 @@ use vip_core::vip::leader_watch::Answerer;
 use vip_netlink::{Netlink, Tables};
 
 use self::firewall::Suspicion;
+use super::active_config::Newest;
 use super::checks::{LOCAL_CHECK_INTERVAL, first_group};
 use super::port_probe::REPLY_TIMEOUT;
 use crate::config::{Group, Vip};
-use crate::health::Sources;
 use crate::status::Role;
 use crate::status::registry::StatusRegistry;
 use crate::status::snapshot::Snapshot;
@@ -64,12 +63,7 @@ impl Known {
 
 impl NetworkChecks {
     /// Runs the network checks periodically, until the future is dropped.
-    pub(super) async fn run(
-        self,
-        registry: StatusRegistry,
-        groups: watch::Receiver<Vec<Arc<Group>>>,
-        health: watch::Receiver<Sources>,
-    ) {
+    pub(super) async fn run(self, registry: StatusRegistry, config: Newest) {
         // Remember the interfaces on which another machine has ever replied. The kernel forgets
         // unresponsive neighbours, so a dead switch port would soon look like an empty network.
         let mut inhabited = BTreeSet::new();
@@ -95,12 +89,7 @@ impl NetworkChecks {
             }
             roles = first_group(&registry).map(|group| roles_in(&group.borrow()));
             let since_last = std::mem::replace(&mut checked_at, Instant::now()).elapsed();
-            let health_port = health
-                .borrow()
-                .probe
-                .as_ref()
-                .and_then(|probe| firewall::port_of(&probe.what));
-            let all = self.known(&registry, &groups.borrow(), health_port);
+            let all = self.known(&registry, &config.borrow().groups);
             let services = all
                 .iter()
                 .flat_map(|known| firewall::services(&known.own, &known.others));
@@ -142,13 +131,13 @@ impl NetworkChecks {
         }
     }
 
-    fn known(
-        &self,
-        registry: &StatusRegistry,
-        groups: &[Arc<Group>],
-        health_port: Option<u16>,
-    ) -> Vec<Known> {
-        let groups = BTreeMap::from_iter(groups.iter().map(|group| (group.name(), group)));
+    fn known(&self, registry: &StatusRegistry, groups: &[Arc<Group>]) -> Vec<Known> {
+        let groups = BTreeMap::from_iter(
+            groups
+                .iter()
+                .filter(|group| !group.is_witness)
+                .map(|group| (group.name(), group)),
+        );
         // Cache this host's addresses per interface, because thousands of groups may share an
         // interface that has thousands of addresses.
         let mut locations = BTreeMap::new();
@@ -167,6 +156,10 @@ impl NetworkChecks {
                 .or_insert_with(|| self.netlink.read_cached(|tables| location(tables, &group)));
             let monitor = self.answers.as_ref().filter(|_| !leads);
             let answered_by = monitor.and_then(|monitor| monitor.answerer(group.name()));
+            let health_port = group
+                .probe
+                .as_ref()
+                .and_then(|probe| firewall::port_of(&probe.what));
             let own = NetworkReport {
                 duplicates: lock(&snapshot.others)
                     .duplicates()

@@ -39,7 +39,7 @@ impl OwnFiles {
     pub(super) fn new(registry: StatusRegistry, active: &Config) -> Self {
         let files = Self {
             registry,
-            pause: (!active.pacing().has_worker_threads).then_some(Duration::ZERO),
+            pause: (!active.is_large()).then_some(Duration::ZERO),
             has_read: false,
             refused: None,
         };
@@ -51,7 +51,7 @@ impl OwnFiles {
         // Collect each group's settings for the report that this host writes to the store. With
         // more than 100 groups, `pause` is `None` and no report is written.
         let groups = active.groups.iter().filter(|_| self.pause.is_some());
-        let settings = groups.map(|group| (group.name().to_owned(), Settings::of(active, group)));
+        let settings = groups.map(|group| (group.name().to_owned(), Settings::of(group)));
         self.registry
             .update_checks(|checks| checks.settings = settings.collect());
     }
@@ -76,18 +76,17 @@ impl OwnFiles {
     }
 
     /// Reads the configuration files as a restart would, and reports edits and errors without
-    /// applying anything. `texts` are the active file contents. `was_refused` is true right after a
+    /// applying anything. `was_refused` is true right after a
     /// refused reload.
     pub(super) async fn check_files(
         &mut self,
         reread: &Reread,
         active: &Config,
-        texts: Arc<Texts>,
         was_refused: bool,
     ) {
         self.check_settings(active);
         let Some(pause) = &mut self.pause else { return };
-        let reread = Arc::clone(reread);
+        let (reread, texts) = (Arc::clone(reread), Arc::clone(&active.texts));
         let read = move || reread().map(|config| (Edit::between(&texts, &config.texts), config));
         let Ok(read) = spawn_blocking(read).await else {
             *pause = REMOTE_CHECK_INTERVAL;

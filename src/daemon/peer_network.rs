@@ -45,9 +45,10 @@ const STORE_LEADER_INTERVAL: Duration = Duration::from_secs(2);
 /// The socket and state that all groups of a process share to communicate with other hosts.
 pub(super) struct PeerNetwork {
     socket: Option<PeerSocket>,
-    /// The heartbeat interval, and the one secret that signs all heartbeats sent to this host. Set
-    /// only if the process combines the heartbeats of its groups; otherwise each group has its own
-    /// secret.
+    /// The heartbeat interval, and the one secret that signs all heartbeats sent to the groups that
+    /// share their heartbeats. `None` if heartbeats are off.
+    ///
+    /// A group that started as the only one of the process keeps its own secret and heartbeats.
     shared: Option<(Duration, OnceLock<Secret>)>,
     own: Arc<OwnContact>,
     /// Probes whether the VIPs of leaders on other hosts respond. `None` if this host manages no
@@ -65,8 +66,7 @@ struct OwnContact {
     vips: Mutex<Arc<BTreeSet<IpAddr>>>,
     store_addresses: Vec<IpAddr>,
     store: StoreConnection,
-    /// Whether this host is a witness, which answers the leader's heartbeats but never leads. A
-    /// witness need not be on the VIP's network.
+    /// Whether this host is a witness of all groups, and so never adds a VIP.
     is_witness: bool,
     /// The contact details that each running group publishes.
     published: Mutex<Vec<Weak<Published>>>,
@@ -76,6 +76,9 @@ struct OwnContact {
 struct Published {
     group: String,
     vip: Option<Vip>,
+    /// Whether this host is a witness of the group, which answers the leader's heartbeats but never
+    /// leads. A witness need not be on the VIP's network.
+    is_witness: bool,
     secret: Secret,
     contact: watch::Sender<Option<Contact>>,
 }
@@ -127,9 +130,7 @@ impl PeerNetwork {
             }),
             socket,
             answers,
-            shared: interval
-                .filter(|_| config.pacing().shares_heartbeats)
-                .map(|interval| (interval, OnceLock::new())),
+            shared: interval.map(|interval| (interval, OnceLock::new())),
         }
     }
 
@@ -148,8 +149,9 @@ impl PeerNetwork {
     pub(super) fn set_vips(&self, groups: &[Arc<Group>]) {
         // A witness, which never leads, does not probe the service port, because the leader's
         // firewall need not admit it.
-        if let Some(answers) = self.answers.as_ref().filter(|_| !self.own.is_witness) {
-            answers.set_ports(groups);
+        if let Some(answers) = &self.answers {
+            let led = groups.iter().filter(|group| !group.is_witness);
+            answers.set_ports(&Vec::from_iter(led.cloned()));
         }
         let vips = groups.iter().flat_map(|group| &group.vips);
         let vips: BTreeSet<_> = vips.map(|vip| vip.address).collect();
@@ -172,7 +174,8 @@ impl PeerNetwork {
     ) -> Option<GroupPeers> {
         let socket = self.socket.as_ref()?;
         let name = group.name();
-        let known = self.shared.as_ref().and_then(|(_, secret)| secret.get());
+        let shared = self.shared.as_ref().filter(|_| pacing.shares_heartbeats);
+        let known = shared.and_then(|(_, secret)| secret.get());
         let known = known.copied().or(kept);
         let secret = match known.map_or_else(own::fresh_secret, Ok) {
             Ok(secret) => secret,
@@ -186,7 +189,7 @@ impl PeerNetwork {
                 return None;
             }
         };
-        let (secret, inbox) = match &self.shared {
+        let (secret, inbox) = match shared {
             Some((interval, shared)) => {
                 let secret = *shared.get_or_init(|| secret);
                 let id = group_id(name);
@@ -201,6 +204,7 @@ impl PeerNetwork {
         let published = Arc::new(Published {
             group: name.to_owned(),
             vip: group.vips.first().cloned(),
+            is_witness: group.is_witness,
             secret,
             contact: watch::channel(None).0,
         });
@@ -214,7 +218,7 @@ impl PeerNetwork {
                  until it gets one; add an address, or set --peer-listen"
             );
         }
-        let should_probe = !self.own.is_witness || self.own.is_on_network_of(group).await;
+        let should_probe = !group.is_witness || self.own.is_on_network_of(group).await;
         Some(GroupPeers {
             inbox,
             own: Arc::clone(&self.own),
@@ -306,7 +310,7 @@ impl OwnContact {
         let mut sources = None;
         for group in groups {
             let address = match (&group.vip, &self.managed) {
-                (Some(vip), Some((netlink, _))) if !self.is_witness => {
+                (Some(vip), Some((netlink, _))) if !group.is_witness => {
                     if !interfaces.contains_key(&vip.interface) {
                         let own = own_addresses(netlink, &vip.interface).await;
                         interfaces.insert(vip.interface.clone(), own);
@@ -470,8 +474,9 @@ impl Peers for GroupPeers {
             // A witness (a host that never leads) probes the VIP only while the leader is unknown.
             // While the leader is known, the standbys take turns probing. A witness gets no turn,
             // and its result would be ignored.
-            let is_probed =
-                |leader: &&SessionId| !self.own.is_witness || leader.as_str() == UNKNOWN_LEADER;
+            let is_probed = |leader: &&SessionId| {
+                !self.published.is_witness || leader.as_str() == UNKNOWN_LEADER
+            };
             answers.follow(leader.filter(is_probed));
         }
     }

@@ -14,9 +14,8 @@ use vip_core::election::voters::MachineId;
 use vip_store::connection::BindingSettings;
 
 use crate::config::{
-    CheckMode, Config, Group, KernelLease, LongTimes, Session, ShortLeaseObstacle,
+    CheckMode, Config, Group, KernelLease, LongTimes, Session, ShortLeaseObstacle, pacing,
 };
-use crate::health::GroupCheck;
 use crate::runtime::checksum;
 
 /// The properties of this host that are the same for all groups and never change while the process
@@ -41,12 +40,19 @@ pub(super) struct Scale {
 }
 
 impl Scale {
-    /// Computes the timing parameters for a process that started with `config` and now runs
-    /// `groups`.
-    pub(super) fn of(config: &Config, groups: &[Arc<Group>]) -> Self {
+    /// Computes the timing parameters for the groups of `config`. `last` are those that the process
+    /// has used so far.
+    ///
+    /// A process that has had several groups keeps sharing its heartbeats, because a remaining
+    /// group's secret may be the shared one.
+    pub(super) fn of(config: &Config, last: Option<&Self>) -> Self {
+        let had_several = last.is_some_and(|last| last.pacing.shares_heartbeats);
         Self {
-            pacing: Arc::new(config.pacing_of(groups.len())),
-            long_times: LongTimes::of(groups).filter(|_| config.manage_vip),
+            pacing: Arc::new(pacing(
+                config.groups.len(),
+                had_several || config.has_many_groups(),
+            )),
+            long_times: LongTimes::of(&config.groups).filter(|_| config.manage_vip),
         }
     }
 }
@@ -69,13 +75,6 @@ pub(super) struct GroupPlan {
     /// The options of the election's state machine. This host's contact address and health are
     /// filled in when the group starts.
     pub(super) options: Options,
-    /// The Consul health check to poll for this group. `None` if the daemon monitors the check for
-    /// the whole host instead.
-    ///
-    /// Consul ends a session when its check turns critical, but we cannot rely on that alone. The
-    /// state `warning` ends no session, and a leader whose peers extend its lease can keep the VIP
-    /// without a session.
-    pub(super) polled_check: Option<GroupCheck>,
     /// The ID of the Consul check that is bound to the session, if any.
     bound_check: Option<String>,
 }
@@ -126,6 +125,7 @@ impl GroupPlan {
             liveness_ttl: group.liveness_ttl,
             machine: self.options.machine,
             witness: self.options.witness,
+            shares_heartbeats: self.pacing.shares_heartbeats,
         }
     }
 
@@ -160,10 +160,6 @@ impl GroupPlan {
         let bound_check = group.session.check_id.clone().filter(|_| is_bound);
         Self {
             options: options(config, &group, machine),
-            polled_check: bound_check.clone().map(|id| GroupCheck {
-                id,
-                only_warns: machine.is_none(),
-            }),
             bound_check,
             configured,
             group,
@@ -183,7 +179,7 @@ fn options(config: &Config, group: &Group, machine: Option<MachineId>) -> Option
         liveness_ttl: group.liveness_ttl,
         peer_interval: config.peers.map(|peers| peers.interval),
         machine,
-        witness: config.address_options.is_witness,
+        witness: group.is_witness,
         gives_up: config.address_options.gives_up,
         addresses: addresses_id(group),
         vips: group.vips.iter().map(|vip| vip.address).collect(),

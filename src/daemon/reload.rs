@@ -6,7 +6,6 @@
 //! address, the level of detail of the metrics, and the log format and level. An unchanged group
 //! keeps its session, lock and VIPs.
 
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::SystemTime;
 
@@ -16,12 +15,12 @@ use tracing::{error, info, warn};
 use vip_base::calendar::rfc3339;
 use vip_base::error_chain::Chain;
 
+use super::active_config::ActiveConfig;
 use super::descriptors::OpenFiles;
 use super::own_files::{OwnFiles, Reread};
 use super::store::AccessError;
-use super::{reload_addresses, reload_guard};
-use crate::config::{Config, Group, HealthTls, Hooks, MetricsDetail, Texts};
-use crate::health;
+use super::{reload_addresses, reload_entries, reload_guard};
+use crate::config::Config;
 use crate::interfaces::has_permanent_copy;
 use crate::logging::{Logging, TRANSITION};
 use crate::status::RefusedReload;
@@ -39,68 +38,17 @@ pub(super) struct ReloadRequest {
     pub(super) reply: oneshot::Sender<Outcome>,
 }
 
-/// The active settings, as channels through which tasks see each reload.
-pub(super) struct Settings {
-    pub(super) groups: watch::Sender<Vec<Arc<Group>>>,
-    pub(super) has_machine_file: watch::Sender<bool>,
-    pub(super) health: watch::Sender<health::Sources>,
-    pub(super) health_tls: watch::Sender<HealthTls>,
-    pub(super) hooks: watch::Sender<Hooks>,
-    pub(super) spread: watch::Sender<bool>,
-    pub(super) reclaim_after: watch::Sender<Option<std::time::Duration>>,
-    pub(super) listen: watch::Sender<Option<SocketAddr>>,
-    pub(super) metrics: watch::Sender<MetricsDetail>,
-    pub(super) texts: watch::Sender<Arc<Texts>>,
-}
-
-impl Settings {
-    pub(super) fn take_from(config: &mut Config) -> Self {
-        Self {
-            groups: watch::Sender::new(config.groups.clone()),
-            has_machine_file: watch::Sender::new(config.has_machine_file),
-            health: watch::Sender::new(health::Sources::of(config)),
-            health_tls: watch::Sender::new(config.health_tls.clone()),
-            hooks: watch::Sender::new(config.hooks.clone()),
-            spread: watch::Sender::new(config.spread),
-            reclaim_after: watch::Sender::new(config.reclaim_after),
-            listen: watch::Sender::new(config.listen),
-            metrics: watch::Sender::new(config.metrics),
-            // Move the file contents out of `config`, so that its clones do not keep them in memory
-            // after a reload.
-            texts: watch::Sender::new(std::mem::take(&mut config.texts)),
-        }
-    }
-
-    fn replace(&self, config: &Config) {
-        // Update this before `groups`, because a new group reads it when it starts.
-        self.has_machine_file.send_replace(config.has_machine_file);
-        self.groups.send_replace(config.groups.clone());
-        self.health_tls.send_replace(config.health_tls.clone());
-        self.health.send_replace(health::Sources::of(config));
-        self.hooks.send_replace(config.hooks.clone());
-        self.spread.send_replace(config.spread);
-        self.reclaim_after.send_replace(config.reclaim_after);
-        // Notify only if the listen address has changed, because rebinding closes the open
-        // connections.
-        self.listen
-            .send_if_modified(|last| std::mem::replace(last, config.listen) != config.listen);
-        self.metrics.send_replace(config.metrics);
-        self.texts.send_replace(Arc::clone(&config.texts));
-    }
-}
-
 /// The state of the task that performs reloads. `A` is the store's endpoints and credentials, ready
 /// for use.
 pub(super) struct Reloading<A> {
     pub(super) reread: Reread,
-    pub(super) active_config: Config,
+    pub(super) active: ActiveConfig,
     /// Probes new VIPs before a reload. `None` in Patroni mode, where a reload cannot change the
     /// VIPs.
     pub(super) prober: Option<Arc<Prober>>,
     /// Builds the store's endpoints and credentials from a new configuration. May block.
     pub(super) prepare: fn(&Config) -> Result<A, AccessError>,
     pub(super) replace: Box<dyn Fn(A) + Send + Sync>,
-    pub(super) settings: Settings,
     pub(super) registry: StatusRegistry,
     pub(super) logging: Logging,
     pub(super) systemd: Systemd,
@@ -111,13 +59,9 @@ pub(super) struct Reloading<A> {
 impl<A: Send + 'static> Reloading<A> {
     /// Performs one reload at a time, for each SIGHUP and each request. Never returns. Aborting it
     /// at any point cannot leave a configuration half applied.
-    pub(super) async fn run(
-        mut self,
-        mut hangup: Signal,
-        mut requests: mpsc::Receiver<ReloadRequest>,
-    ) {
-        let mut files = OwnFiles::new(self.registry.clone(), &self.active_config);
-        for setting in files.check_settings(&self.active_config) {
+    pub(super) async fn run(self, mut hangup: Signal, mut requests: mpsc::Receiver<ReloadRequest>) {
+        let mut files = OwnFiles::new(self.registry.clone(), &self.active.get());
+        for setting in files.check_settings(&self.active.get()) {
             warn!("{setting}");
         }
         loop {
@@ -142,7 +86,7 @@ impl<A: Send + 'static> Reloading<A> {
                 Err(error) => Err(vec![format!("cannot read the configuration: {error}")]),
             };
             match &outcome {
-                Ok(_) => files.publish(&self.active_config),
+                Ok(_) => files.publish(&self.active.get()),
                 Err(why) => self.refuse(why),
             }
             self.check_files(&mut files, outcome.is_err()).await;
@@ -154,14 +98,14 @@ impl<A: Send + 'static> Reloading<A> {
     }
 
     async fn check_files(&self, files: &mut OwnFiles, was_refused: bool) {
-        let texts = Arc::clone(&self.settings.texts.borrow());
         files
-            .check_files(&self.reread, &self.active_config, texts, was_refused)
+            .check_files(&self.reread, &self.active.get(), was_refused)
             .await;
     }
 
-    async fn apply_config(&mut self, config: Config, access: A, is_forced: bool) -> Outcome {
-        let changes = self.active_config.restart_for(&config);
+    async fn apply_config(&self, config: Config, access: A, is_forced: bool) -> Outcome {
+        let old = self.active.get();
+        let changes = old.restart_for(&config);
         if !changes.is_empty() {
             let changes = changes.into_iter();
             let lines = changes.map(|change| format!("this change needs a restart: {change}"));
@@ -174,21 +118,20 @@ impl<A: Send + 'static> Reloading<A> {
             return Err(settings.iter().map(ToString::to_string).collect());
         }
         if let Some(prober) = &self.prober {
-            reload_addresses::check(&self.active_config, &config, &self.registry, prober).await?;
+            reload_entries::check(&old, &config, is_forced).await?;
+            reload_addresses::check(&old, &config, &self.registry, prober).await?;
         }
         let (failing, handover) =
-            reload_guard::try_checks(&self.active_config, &config, &self.registry, is_forced)
-                .await?;
+            reload_guard::try_checks(&old, &config, &self.registry, is_forced).await?;
         self.logging.change(&config.log);
         (self.replace)(access);
-        self.settings.replace(&config);
         for warning in config.all_warnings() {
             warn!("{warning}");
         }
         for warning in &failing {
             warn!(target: TRANSITION, "{warning}");
         }
-        self.active_config = config;
+        self.active.replace(config);
         self.refused.send_replace(None);
         info!("the configuration was reloaded");
         // If this host fails the new health check, report success only after it has handed the VIP

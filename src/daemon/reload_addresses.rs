@@ -28,9 +28,6 @@ pub(super) async fn check(
     registry: &StatusRegistry,
     prober: &Prober,
 ) -> Result<(), Vec<String>> {
-    if old.address_options.is_witness {
-        return Ok(());
-    }
     let snapshots = registry.groups().borrow().present.clone();
     let name = |snapshot: &watch::Receiver<Snapshot>| snapshot.borrow().about.group.clone();
     let snapshots = BTreeMap::from_iter(snapshots.iter().map(|group| (name(group), group)));
@@ -40,7 +37,7 @@ pub(super) async fn check(
     });
     let owners = BTreeMap::from_iter(owners);
     let refusals = new.groups.iter().map(async |group| {
-        let snapshot = snapshots.get(group.name())?;
+        let snapshot = snapshots.get(group.name()).filter(|_| !group.is_witness)?;
         let owner = |vip: &Vip| owners.get(&vip.address);
         let is_unchanged = |before: &&Arc<Group>| {
             before.name() == group.name() && before.addresses() == group.addresses()

@@ -8,13 +8,11 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep};
-use vip_base::error_chain::Chain;
 use vip_core::election::health::Health;
 
 use super::store;
-use crate::config::Config;
+use crate::config::{Config, Group};
 use crate::health::trial;
 use crate::status::Role;
 use crate::status::registry::StatusRegistry;
@@ -39,22 +37,27 @@ pub(super) async fn try_checks(
     is_forced: bool,
 ) -> Result<(Vec<String>, Duration), Vec<String>> {
     let began = Instant::now();
-    let (mut probe, checks) = tokio::join!(trial::try_probe(old, new), failing_check_ids(old, new));
-    let harmless = probe.take_if(|_| new.probe.as_ref().is_some_and(|check| check.only_prefers));
-    let harmless = harmless.map(|why| {
-        format!(
-            "the new health check fails, so this host can be the leader only while no other \
-            host is healthy: {why}"
-        )
-    });
-    let (checks, groups): (Vec<_>, Vec<_>) = checks.into_iter().unzip();
-    let groups = BTreeSet::from_iter(groups.into_iter().flatten());
-    let fails = |seen: &Snapshot| probe.is_some() || groups.contains(seen.about.group.as_str());
-    let to_fall = new
-        .probe
-        .iter()
+    let (probes, checks) = tokio::join!(trial::try_probes(old, new), failing_check_ids(old, new));
+    let (mut failures, mut harmless) = (checks, Vec::new());
+    for (why, groups) in probes {
+        let only_prefers =
+            |group: &&Group| group.probe.as_ref().is_some_and(|probe| probe.only_prefers);
+        let (preferring, requiring): (Vec<_>, Vec<_>) = groups.into_iter().partition(only_prefers);
+        harmless.extend((!preferring.is_empty()).then(|| format!(
+            "{} fails, so this host can be the leader only while no other host is healthy: {why}",
+            new_check(new, &preferring)
+        )));
+        failures.extend((!requiring.is_empty()).then_some((why, requiring)));
+    }
+    let failing = failures.iter().flat_map(|(_, groups)| groups);
+    let groups = BTreeSet::from_iter(failing.clone().map(|group| group.name()));
+    let fails = |seen: &Snapshot| groups.contains(seen.about.group.as_str());
+    let to_fall = failing
+        .flat_map(|group| &group.probe)
         .map(|check| (check.interval + check.timeout).saturating_mul(check.fall))
-        .fold(WITHDRAW_TIMEOUT, Duration::saturating_add);
+        .max()
+        .unwrap_or_default()
+        .saturating_add(WITHDRAW_TIMEOUT);
     let is_needed = |seen: &Snapshot| fails(seen) && needs_this_host(seen);
     let may_hand_over = registry
         .collect(|seen| [is_needed(seen) && has_standby(seen)])
@@ -68,11 +71,13 @@ pub(super) async fn try_checks(
     let needed = registry.collect(|seen| {
         (is_needed(seen) && !(waits && has_standby(seen))).then(|| seen.about.group.clone())
     });
-    let failures = probe.into_iter().chain(checks);
+    let failures = failures
+        .iter()
+        .map(|(why, groups)| (new_check(new, groups), why));
     let Some((first, others)) = needed.split_first().filter(|_| !is_forced) else {
-        let warning = |why| {
+        let warning = |(check, why)| {
             format!(
-                "the new health check fails, so this host cannot become the leader until it \
+                "{check} fails, so this host cannot become the leader until it \
                 passes: {why}"
             )
         };
@@ -90,8 +95,23 @@ pub(super) async fn try_checks(
          VIP down; if the check is correct, move the VIP to another host first, or run \
          `vip-elector reload --force`"
     );
-    let failures = failures.map(|why| format!("the new health check fails: {why}"));
+    let failures = failures.map(|(check, why)| format!("{check} fails: {why}"));
     Err(failures.chain([advice]).collect())
+}
+
+/// Names a new check in a message. If only some groups use the check, the first of them is named.
+fn new_check(config: &Config, users: &[&Group]) -> String {
+    match users {
+        [only] if config.groups.len() > 1 => format!("the new health check of {}", only.name()),
+        [first, rest @ ..] if users.len() < config.groups.len() => {
+            format!(
+                "the new health check of {} and {} more",
+                first.name(),
+                rest.len()
+            )
+        }
+        _ => "the new health check".to_owned(),
+    }
 }
 
 fn has_standby(seen: &Snapshot) -> bool {
@@ -110,17 +130,13 @@ fn needs_this_host(seen: &Snapshot) -> bool {
 
 /// Returns, for each newly configured Consul check that fails, the error and the groups that would
 /// use the check.
-async fn failing_check_ids<'a>(old: &Config, new: &'a Config) -> Vec<(String, BTreeSet<&'a str>)> {
+async fn failing_check_ids<'a>(old: &Config, new: &'a Config) -> Vec<(String, Vec<&'a Group>)> {
     let (ids, groups): (Vec<_>, Vec<_>) = trial::new_check_ids(old, new).into_iter().unzip();
     if ids.is_empty() {
         return Vec::new();
     }
-    // Build a client with the new token. Do so on another thread, because it may read the system's
-    // trust store.
-    let config = new.clone();
-    let client =
-        spawn_blocking(move || store::client(&config).map_err(|error| Chain(&error).to_string()));
-    let failures = match client.await.unwrap_or_else(|error| Err(error.to_string())) {
+    // The new configuration may have a new token.
+    let failures = match store::client_in_background(new).await {
         Ok(client) => trial::try_check_ids(&ids, &client).await,
         Err(why) => vec![Some(why); ids.len()],
     };

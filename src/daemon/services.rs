@@ -11,16 +11,17 @@ use tracing::warn;
 use vip_base::clock::BootClock;
 use vip_base::runtime_thread::RuntimeThread;
 
+use super::active_config::ActiveConfig;
 use super::control::ControlSocket;
 use super::instance_lock::HostLocks;
 use super::own_files::Reread;
-use super::reload::{ReloadRequest, Reloading, Settings};
+use super::reload::{ReloadRequest, Reloading};
 use super::reservations::AddressReservations;
 use super::shutdown::Shutdown;
 use super::store::{AccessError, AdminClient};
 use super::{Error, checks, leftovers, setup, unblock_hangup};
 use crate::config::{Config, KernelLease};
-use crate::health::GroupChecks;
+use crate::health::GroupHealths;
 use crate::logging::Logging;
 use crate::peers::own;
 use crate::runtime::RuntimeDirectory;
@@ -39,7 +40,7 @@ pub(super) struct Services {
     pub(super) directory: RuntimeDirectory,
     pub(super) registry: StatusRegistry,
     pub(super) snapshots: watch::Sender<GroupSnapshots>,
-    pub(super) settings: Settings,
+    pub(super) active: ActiveConfig,
     /// The background tasks. They are aborted when this set is dropped.
     pub(super) tasks: JoinSet<()>,
     /// The locks that exclude other vip-elector processes on this host. `None` if they are
@@ -71,11 +72,13 @@ impl Services {
         let hangup = signal(SignalKind::hangup()).map_err(setup("signal handlers"))?;
         // From here on SIGHUP is handled, including one that arrived during startup.
         unblock_hangup().map_err(|errno| setup("signal handlers")(errno.into()))?;
-        let settings = Settings::take_from(config);
+        let mut active = ActiveConfig::new(config.clone());
+        // Only the active configuration keeps the file contents, so that a reload frees them.
+        config.texts = Arc::default();
         let (snapshots, refused) = (watch::Sender::default(), watch::Sender::default());
         let registry = StatusRegistry::new(
             SystemTime::now(),
-            settings.metrics.subscribe(),
+            active.derive(|config| config.metrics),
             snapshots.subscribe(),
         );
         registry.update_checks(|checks| checks.machine = own::machine());
@@ -93,7 +96,7 @@ impl Services {
             directory: RuntimeDirectory::of(RuntimeDirectory::variable().as_deref()),
             registry: registry.with_reloads(refused.subscribe()),
             snapshots,
-            settings,
+            active,
             shutdown,
             hangup,
             reloads: mpsc::channel(1),
@@ -134,26 +137,14 @@ impl Services {
 
     /// Starts the periodic checks of the hooks and of this host. If `reporting` is given, this
     /// host's reports are written to that store.
-    pub(super) fn start_checks(
-        &mut self,
-        config: &Config,
-        reporting: Option<AdminClient>,
-        polled: GroupChecks,
-    ) {
-        let (registry, settings) = (&self.registry, &self.settings);
+    pub(super) fn start_checks(&mut self, reporting: Option<AdminClient>, polled: GroupHealths) {
+        let (registry, active) = (&self.registry, &self.active);
         self.tasks
-            .spawn(hooks::check(registry.clone(), settings.hooks.subscribe()));
-        // A witness never adds routes, so do not check them there.
-        let routing = self
-            .kernel
-            .clone()
-            .filter(|_| !config.address_options.is_witness);
-        let groups = settings.groups.subscribe();
+            .spawn(hooks::check(registry.clone(), active.subscribe()));
         self.tasks.spawn(checks::of_host(
             registry.clone(),
-            groups,
-            settings.hooks.subscribe(),
-            routing,
+            active.subscribe(),
+            self.kernel.clone(),
             reporting,
             polled,
         ));
@@ -163,7 +154,7 @@ impl Services {
     pub(super) async fn open_control(&mut self) {
         if let Some(control) = ControlSocket::open(&self.directory, &self.disk).await {
             self.tasks
-                .spawn(control.serve(self.reloads.0.clone(), self.settings.texts.subscribe()));
+                .spawn(control.serve(self.reloads.0.clone(), self.active.subscribe()));
         }
     }
 
@@ -173,7 +164,6 @@ impl Services {
     /// A reload builds the new store access with `prepare`, and activates it with `replace`.
     pub(super) fn serve<A: Send + 'static>(
         mut self,
-        active: Config,
         prober: Option<Arc<Prober>>,
         prepare: fn(&Config) -> Result<A, AccessError>,
         replace: impl Fn(A) + Send + Sync + 'static,
@@ -183,16 +173,15 @@ impl Services {
         tasks.spawn(self.systemd.clone().show(self.registry.clone()));
         tasks.spawn(self.systemd.clone().run_watchdog(self.registry.clone()));
         tasks.spawn(serve::serve_tcp(
-            self.settings.listen.subscribe(),
+            self.active.derive(|config| config.listen),
             self.registry.clone(),
         ));
         let reloading = Reloading {
             reread: self.reread,
-            active_config: active,
+            active: self.active,
             prober,
             prepare,
             replace: Box::new(replace),
-            settings: self.settings,
             registry: self.registry,
             logging: self.logging,
             systemd: self.systemd,

@@ -1,6 +1,8 @@
 //! Selects the store backend, Consul or etcd. The rest of the daemon uses it only through
 //! [`Connection`].
 
+use tokio::task::spawn_blocking;
+use vip_base::error_chain::Chain;
 use vip_base::runtime_thread::RuntimeThread;
 use vip_store::access::StoreKind;
 use vip_store::any::{Any, AnyAdmin, AnyConnection};
@@ -43,6 +45,14 @@ pub(super) fn connect(
 /// do Patroni mode and the test of a reload's health checks.
 pub(crate) fn client(config: &Config) -> Result<AdminClient, AccessError> {
     client_on(config, None)
+}
+
+/// Like [`client`], but builds the client on another thread, because that may read the system's
+/// trust store. The error is a message.
+pub(super) async fn client_in_background(config: &Config) -> Result<AdminClient, String> {
+    let config = config.clone();
+    let built = spawn_blocking(move || client(&config).map_err(|error| Chain(&error).to_string()));
+    built.await.unwrap_or_else(|error| Err(error.to_string()))
 }
 
 /// Returns the client through which a daemon in Patroni mode learns who Patroni's leader is.

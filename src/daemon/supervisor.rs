@@ -41,21 +41,10 @@ const LONGEST_PAUSE: Duration = Duration::from_secs(60);
 const STANDBYS_FIRST: Duration = Duration::from_secs(2);
 const STANDBYS_LATE: Duration = Duration::from_secs(20);
 
-/// What happens when a group fails.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum FailurePolicy {
-    /// The group is started again.
-    IsTriedAgain,
-    /// The process exits. This applies if it has a single group and no configuration directory that
-    /// could add more.
-    EndsTheProcess,
-}
-
 /// Runs and restarts one group until it is removed from the configuration.
 pub(super) struct GroupSupervisor {
     name: String,
     common: Arc<ProcessContext>,
-    failing: FailurePolicy,
     wanted: watch::Receiver<Option<Arc<Group>>>,
     snapshot_tx: watch::Sender<Snapshot>,
     /// The pending first attempt to take the group's lock file. `None` once it has been awaited.
@@ -74,14 +63,12 @@ impl GroupSupervisor {
         plan: GroupPlan,
         wanted: watch::Receiver<Option<Arc<Group>>>,
         snapshot_tx: watch::Sender<Snapshot>,
-        failing: FailurePolicy,
     ) -> Self {
         let name = snapshot_tx.borrow().about.group.clone();
         Self {
             claim: Some(Ownership::claim(&common, &name)),
             name,
             common,
-            failing,
             wanted,
             snapshot_tx,
             ownership: None,
@@ -98,14 +85,14 @@ impl GroupSupervisor {
     ///
     /// # Errors
     ///
-    /// With `FailurePolicy::EndsTheProcess`, every setup error is returned as `Err` instead.
+    /// If the group is the only one, every setup error is returned as `Err` instead.
     pub(super) async fn prepare(&mut self) -> Result<Option<Error>, Error> {
         if let Some(plan) = self.first_plan.take()
             && let Some(reservation) = self.common.reservations.take(&plan.group.addresses())
         {
             match self.create_runtime(*plan, reservation).await {
                 Ok(member) => self.first = Some(Box::new(member)),
-                Err(error) if self.failing == FailurePolicy::EndsTheProcess => return Err(error),
+                Err(error) if self.is_alone() => return Err(error),
                 Err(taken @ Error::AlreadyRunning(_)) => return Ok(Some(taken)),
                 // Ignore the error here: it will recur in `run`, which logs it.
                 Err(_) => {}
@@ -132,6 +119,13 @@ impl GroupSupervisor {
         matches!(before, Some(PreviousSession::Adoptable { .. }))
     }
 
+    /// Returns whether the process exists only for this group, and so exits if the group fails.
+    /// Otherwise a failed group is started again.
+    fn is_alone(&self) -> bool {
+        let config = self.common.newest.borrow();
+        !config.has_many_groups() && config.groups.iter().all(|group| group.name() == self.name)
+    }
+
     pub(super) fn name(&self) -> &str {
         &self.name
     }
@@ -140,7 +134,7 @@ impl GroupSupervisor {
     ///
     /// # Errors
     ///
-    /// Fails if the group fails and the failure policy is to exit the process.
+    /// Fails if the group fails and is the only one.
     pub(super) async fn run(&mut self) -> Result<(), Error> {
         let mut pause = FIRST_PAUSE;
         loop {
@@ -151,7 +145,7 @@ impl GroupSupervisor {
                 pause = FIRST_PAUSE;
                 continue;
             };
-            if self.failing == FailurePolicy::EndsTheProcess {
+            if self.is_alone() {
                 return Err(failure);
             }
             if begun.elapsed() > LONGEST_PAUSE {

@@ -60,7 +60,7 @@ pub(super) struct WorkerThreads {
 impl WorkerThreads {
     /// Starts the worker threads that `config` needs.
     pub(super) fn start(config: &Config) -> io::Result<Self> {
-        let are_needed = config.pacing().has_worker_threads;
+        let are_needed = config.is_large();
         let network =
             || RuntimeThread::start("network", runtime()?, privileges::drop_thread_capabilities);
         // The thread that manages the VIPs keeps its capabilities. Its tokio runtime has a blocking
@@ -80,7 +80,7 @@ pub(crate) fn set_up_heap(config: &Config) {
     // With many groups, save memory by making all threads share one malloc arena. With few groups
     // there is little to save, and leases may be too short to risk waiting for another thread's
     // arena lock.
-    if config.pacing().has_worker_threads {
+    if config.is_large() {
         heap::share_among_threads();
     }
 }

@@ -6,7 +6,6 @@ use std::collections::BTreeMap;
 use std::mem::replace;
 use std::net::IpAddr;
 
-use tokio::sync::watch;
 use tracing::warn;
 use vip_base::clock::tick;
 use vip_core::election::call::{Failure, FailureKind};
@@ -14,6 +13,7 @@ use vip_core::sharing::OPERATIONS;
 use vip_store::admin::{Admin, Edit};
 use vip_store::entries::held_key;
 
+use super::active_config::Newest;
 use super::enrol::{CALL_TIMEOUT, ENROL_INTERVAL};
 use super::store::AdminClient;
 use crate::status::registry::StatusRegistry;
@@ -31,11 +31,11 @@ pub(super) async fn run(
     registry: StatusRegistry,
     store: AdminClient,
     is_large: bool,
-    has_machine_file: watch::Receiver<bool>,
+    config: Newest,
 ) {
     let (mut writer, mut has_warned) = (BatchWriter::default(), false);
     loop {
-        let records_all = !is_large || *has_machine_file.borrow();
+        let records_all = !is_large || config.borrow().has_machine_file;
         let records = changes(&registry, records_all);
         let failed = writer.write(&records, |batch| send(&store, batch)).await;
         // Do not log an unreachable store here, because the election already reports that.

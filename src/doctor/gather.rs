@@ -136,18 +136,17 @@ pub(super) async fn gather(
             facts.infer_check_from_daemon(id, daemon);
         }
     }
-    if !config.address_options.is_witness {
-        let each = stream::iter(groups.iter_mut().zip(&host.daemons));
-        each.for_each_concurrent(GROUPS_AT_ONCE, |(facts, (_, daemon))| async move {
-            let group = &facts.group;
-            let leadership = election::leadership(group.name(), &group.trigger_value, &facts.read);
-            for vip in &group.vips {
-                let address = address::gather(network, group, vip, daemon, &leadership);
-                facts.addresses.push(address.await);
-            }
-        })
-        .await;
-    }
+    let each = groups.iter_mut().zip(&host.daemons);
+    let each = stream::iter(each.filter(|(facts, _)| !facts.group.is_witness));
+    each.for_each_concurrent(GROUPS_AT_ONCE, |(facts, (_, daemon))| async move {
+        let group = &facts.group;
+        let leadership = election::leadership(group.name(), &group.trigger_value, &facts.read);
+        for vip in &group.vips {
+            let address = address::gather(network, group, vip, daemon, &leadership);
+            facts.addresses.push(address.await);
+        }
+    })
+    .await;
     ElectorFacts {
         election: election::ElectionFacts {
             store: config.wording(),

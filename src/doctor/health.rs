@@ -15,9 +15,11 @@ use crate::wording::Wording;
 
 const IF_UNIT_MISSING: &str = "install the unit, or correct health-unit and reload";
 
-/// What is known about this host's health.
+/// What is known about this host's health in the groups that have one health check.
 #[derive(Clone, Debug)]
 pub(crate) struct HealthFacts {
+    /// The group's name, if the check applies to just one of several groups.
+    pub group: Option<String>,
     /// The configured health probe, and the result of running it once.
     pub probe: Option<(Probe, ProbeResult)>,
     /// Whether `doctor` runs as root or as the daemon's user, so that a failing health command is
@@ -25,8 +27,6 @@ pub(crate) struct HealthFacts {
     pub is_daemons_user: bool,
     /// Whether a daemon is running.
     pub runs: bool,
-    /// Whether a daemon is running and does not answer.
-    pub is_unresponsive: bool,
     /// Whether the running daemon considers this host healthy, with its explanation; `None` if it
     /// reports no health state.
     pub daemon: Option<(bool, String)>,
@@ -34,20 +34,22 @@ pub(crate) struct HealthFacts {
     pub is_about_check: bool,
 }
 
+/// Reports a daemon that is running, but does not answer.
+pub(super) fn report_unresponsive(findings: &mut Findings) {
+    findings.problem(
+        Subject::Daemon,
+        "the daemon on this host is running, but does not respond".to_owned(),
+        "restart the daemon's service, unless it has only just started",
+    );
+}
+
 /// Adds the findings about this host's health.
-pub(crate) fn evaluate(facts: &HealthFacts, findings: &mut Findings) {
-    if facts.is_unresponsive {
-        findings.problem(
-            Subject::Daemon,
-            "the daemon on this host is running, but does not respond".to_owned(),
-            "restart the daemon's service, unless it has only just started",
-        );
-    }
+pub(crate) fn evaluate(facts: &HealthFacts, all: &mut Findings) {
     // Do not report a failing Consul check again if the Consul findings already cover it.
-    let check_fails =
-        findings.has(|one| (one.level, one.about) == (Level::Problem, Subject::Check));
+    let check_fails = all.has(|one| (one.level, one.about) == (Level::Problem, Subject::Check));
+    let mut findings = Findings::of(facts.group.as_deref());
     if let Some((probe, tried)) = &facts.probe {
-        evaluate_probe(probe, tried, facts, findings);
+        evaluate_probe(probe, tried, facts, &mut findings);
     } else if let Some((false, health)) = &facts.daemon
         && !(check_fails && facts.is_about_check)
     {
@@ -57,6 +59,7 @@ pub(crate) fn evaluate(facts: &HealthFacts, findings: &mut Findings) {
             "fix the failing check; until then, this host cannot become the leader",
         );
     }
+    all.append(findings);
 }
 
 fn evaluate_probe(

@@ -3,6 +3,7 @@
 //! While Consul is unreachable, the last result stays valid. A Consul outage affects the session
 //! and the lease, not this host's health.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use tokio::sync::watch;
@@ -10,10 +11,9 @@ use tokio::time::{Instant, sleep, sleep_until};
 use tracing::{debug, warn};
 use vip_core::election::call::{Failure, FailureKind};
 use vip_core::election::health::Health;
-use vip_store::admin::Check;
 use vip_store::consul::Client;
 
-use super::evaluate::{self, Listed, Wanted};
+use super::evaluate::{self, Catalog, Wanted, by_id};
 use super::probe::report_change;
 use crate::config::CheckMode;
 
@@ -40,68 +40,51 @@ const TRIES: u32 = 3;
 /// token.
 const LONG_PAUSE: Duration = Duration::from_secs(5);
 
-/// Queries Consul once for whether this host's node, or the service of `check_id`, is in
-/// maintenance mode. The state of the check itself is ignored.
+/// Queries Consul once for whether this host's node, or the service of any of `check_ids`, is in
+/// maintenance mode. The states of the checks themselves are ignored.
 ///
 /// # Errors
 ///
 /// Returns a [`Failure`] if a request to Consul fails.
 pub(crate) async fn read_maintenance(
-    check_id: Option<&str>,
+    check_ids: &BTreeSet<&str>,
     client: &Client,
 ) -> Result<Health, Failure> {
-    let wanted = Wanted {
-        check_id: check_id.map(str::to_owned),
-        mode: CheckMode::Session,
-    };
-    let node = own_node(&wanted, client, &Report::default()).await?;
-    let read = client.node_checks(&node, 0, WATCH_WAIT, CALL_TIMEOUT);
-    Ok(evaluate::checks(&read.await?.checks, &wanted))
+    let node = own_node(client, || ()).await?;
+    let read = client
+        .node_checks(&node, 0, WATCH_WAIT, CALL_TIMEOUT)
+        .await?;
+    let (checks, ids) = (by_id(&read.checks), check_ids.iter().copied().map(Some));
+    let each = [None]
+        .into_iter()
+        .chain(ids)
+        .map(|id| evaluate::checks(&checks, id, CheckMode::Session));
+    Ok(evaluate::sum(each))
 }
 
 /// Queries Consul once for the state of the check `id`, and converts it to this host's health.
 pub(super) async fn read_check(id: &str, client: &Client) -> Result<Health, Failure> {
-    let wanted = Wanted {
-        check_id: Some(id.to_owned()),
-        mode: CheckMode::Watch,
-    };
     let mut check = client.check(id, None, CALL_TIMEOUT).await?;
     if check.is_none() {
         // Some checks, such as `serfHealth`, exist only in the catalog and not on the agent.
-        let node = own_node(&wanted, client, &Report::default()).await?;
+        let node = own_node(client, || ()).await?;
         check = client.check(id, Some(&node), CALL_TIMEOUT).await?;
     }
-    Ok(evaluate::checks(check.as_slice(), &wanted))
+    Ok(evaluate::checks(
+        &by_id(check.as_slice()),
+        Some(id),
+        CheckMode::Watch,
+    ))
 }
 
-/// The channels that publish what Consul's catalog reports about this host's checks.
-#[derive(Default)]
-pub(super) struct Report {
-    /// This host's health, judged only by maintenance mode on its node and on the check's service.
-    pub(super) maintenance: watch::Sender<Health>,
-    pub(super) check: watch::Sender<Listed>,
-}
-
-impl Report {
-    fn shown(&self, checks: &[Check], wanted: &Wanted) {
-        report_change(
-            &self.maintenance,
-            evaluate::checks(checks, &wanted.maintenance()),
-        );
-        report_change(&self.check, Listed::of(checks, wanted));
-    }
-
-    fn hidden(&self, wanted: &Wanted) {
-        report_change(&self.maintenance, Health::Good);
-        report_change(&self.check, Listed::hidden(wanted));
-    }
-}
+/// The channel that publishes what Consul's catalog reports about this host's checks.
+type Report = watch::Sender<Catalog>;
 
 /// Watches this host's Consul checks and publishes them on `report`. Never returns, and is safe to
 /// abort. `client` is `None` for etcd, which has no health checks.
 pub(super) async fn follow(group: &str, wanted: &Wanted, client: Option<&Client>, report: &Report) {
     let Some(client) = client else {
-        report.hidden(wanted);
+        report_change(report, Catalog::hidden(wanted));
         return std::future::pending().await;
     };
     let mut known = Known::default();
@@ -113,16 +96,16 @@ pub(super) async fn follow(group: &str, wanted: &Wanted, client: Option<&Client>
             if !std::mem::replace(&mut known.warned, true) {
                 warn_hidden(group, error);
             }
-            report.hidden(wanted);
+            report_change(report, Catalog::hidden(wanted));
             sleep(LONG_PAUSE).await;
             continue;
         }
         debug!(group, error, "cannot read this host's Consul checks");
         tries += 1;
-        let unknown = *report.maintenance.borrow() == Health::Unknown;
+        let unknown = report.borrow().node == Health::Unknown;
         if unknown && tries >= TRIES && wanted.mode == CheckMode::Session {
             warn_hidden(group, error);
-            report.hidden(wanted);
+            report_change(report, Catalog::hidden(wanted));
         }
         sleep(PAUSE).await;
     }
@@ -158,7 +141,7 @@ async fn read_on(
     let was_queried = known.node.is_some();
     let node = match &known.node {
         Some(node) => node.clone(),
-        None => match own_node(wanted, client, report).await {
+        None => match own_node(client, || report_change(report, Catalog::hidden(wanted))).await {
             Ok(node) => known.node.insert(node).clone(),
             Err(failure) => return failure,
         },
@@ -179,8 +162,9 @@ async fn read_on(
             );
         }
         known.warned = false;
-        report.shown(&seen.checks, wanted);
-        let unseen = evaluate::unseen(&seen.checks, wanted);
+        let checks = by_id(&seen.checks);
+        report_change(report, Catalog::of(&checks, wanted));
+        let unseen = evaluate::unseen(&checks, wanted);
         if known.unseen.record_missing(group, unseen) {
             sleep(PAUSE).await;
             continue;
@@ -194,8 +178,9 @@ async fn read_on(
 ///
 /// The name is taken from one of the agent's checks if possible, since few tokens may ask the agent
 /// for it directly. If there is no check and the direct request is denied, this waits and looks at
-/// the checks once more, because the daemon may be about to register one.
-async fn own_node(wanted: &Wanted, client: &Client, report: &Report) -> Result<String, Failure> {
+/// the checks once more, because the daemon may be about to register one. `on_denial` is called
+/// before that wait.
+async fn own_node(client: &Client, on_denial: impl FnOnce()) -> Result<String, Failure> {
     if let Some(node) = client.node_of_checks(CALL_TIMEOUT).await? {
         return Ok(node);
     }
@@ -204,7 +189,7 @@ async fn own_node(wanted: &Wanted, client: &Client, report: &Report) -> Result<S
         Err(failure) => failure,
     };
     if failure.kind == FailureKind::Denied {
-        report.hidden(wanted);
+        on_denial();
         sleep(PAUSE).await;
         if let Some(node) = client.node_of_checks(CALL_TIMEOUT).await? {
             return Ok(node);

@@ -1,6 +1,6 @@
 //! Pure: derives this host's health from its checks in Consul.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use vip_core::election::check::Seen;
@@ -13,53 +13,106 @@ use vip_store::text::is_unprintable;
 
 use crate::config::{CheckMode, duration};
 
-/// The configured Consul check, if any, and whether it is polled or bound to the session.
-#[derive(Debug, PartialEq, Eq)]
+/// The IDs of the groups' Consul checks, and whether they are polled or bound to the sessions.
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Wanted {
-    pub(super) check_id: Option<String>,
+    pub(super) check_ids: BTreeSet<String>,
     pub(super) mode: CheckMode,
 }
 
-impl Wanted {
-    /// Returns a copy that ignores the check's state, so that only maintenance mode affects the
-    /// health.
-    pub(super) fn maintenance(&self) -> Self {
-        Self {
-            check_id: self.check_id.clone(),
-            mode: CheckMode::Session,
-        }
-    }
+/// The checks of this host's node, by check ID.
+pub(super) type NodeChecks<'a> = BTreeMap<&'a str, &'a Check>;
+
+pub(super) fn by_id(checks: &[Check]) -> NodeChecks<'_> {
+    checks
+        .iter()
+        .map(|check| (check.id.as_str(), check))
+        .collect()
 }
 
-/// The state of the configured health check according to Consul's catalog.
+/// What Consul's catalog says about this host.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct Catalog {
+    /// This host's health, judged only by maintenance mode on its node.
+    pub(super) node: Health,
+    checks: BTreeMap<String, Listed>,
+}
+
+/// The state of one configured health check according to Consul's catalog.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Listed {
-    pub(super) id: Option<String>,
+    /// This host's health, judged only by maintenance mode on its node and on the check's service.
+    pub(super) maintenance: Health,
     /// This host's health according to the catalog alone.
     pub(super) health: Health,
-    /// The check's state. `None` if no check is configured, or if the node is not in Consul's
-    /// catalog, for example because its agent has left the cluster.
+    /// The check's state. `None` if the node is not in Consul's catalog, for example because its
+    /// agent has left the cluster.
     pub(super) seen: Option<Seen>,
 }
 
-impl Listed {
-    /// Derives the configured check's state from the catalog's list of this node's checks.
-    pub(super) fn of(of_node: &[Check], wanted: &Wanted) -> Self {
-        let shown = wanted.check_id.as_ref().filter(|_| !of_node.is_empty());
+impl Catalog {
+    /// Derives the configured checks' states from the catalog's list of this node's checks.
+    pub(super) fn of(of_node: &NodeChecks<'_>, wanted: &Wanted) -> Self {
+        let listed = |id: &String| Listed {
+            maintenance: checks(of_node, Some(id), CheckMode::Session),
+            health: checks(of_node, Some(id), wanted.mode),
+            seen: (!of_node.is_empty()).then(|| {
+                of_node
+                    .get(id.as_str())
+                    .map_or(Seen::Missing, |check| state(check))
+            }),
+        };
         Self {
-            id: wanted.check_id.clone(),
-            health: checks(of_node, wanted),
-            seen: shown.map(|id| seen(of_node, id)),
+            node: checks(of_node, None, wanted.mode),
+            checks: wanted
+                .check_ids
+                .iter()
+                .map(|id| (id.clone(), listed(id)))
+                .collect(),
         }
     }
 
     /// Returns the state to assume when Consul denies access to the checks.
     pub(super) fn hidden(wanted: &Wanted) -> Self {
-        Self {
-            id: wanted.check_id.clone(),
-            health: hidden(wanted),
+        let listed = |id| Listed {
+            maintenance: Health::Good,
+            health: hidden(id, wanted.mode),
             seen: None,
+        };
+        Self {
+            node: Health::Good,
+            checks: wanted
+                .check_ids
+                .iter()
+                .map(|id| (id.clone(), listed(id)))
+                .collect(),
         }
+    }
+
+    /// Returns the state of a host that does not use Consul's checks.
+    pub(super) const fn without_checks() -> Self {
+        Self {
+            node: Health::Good,
+            checks: BTreeMap::new(),
+        }
+    }
+
+    /// Returns the state of the check `id`, which is unknown until the catalog has been read for it.
+    pub(super) fn of_check(&self, id: &str) -> &Listed {
+        const UNKNOWN: &Listed = &Listed {
+            maintenance: Health::Unknown,
+            health: Health::Unknown,
+            seen: None,
+        };
+        self.checks.get(id).unwrap_or(UNKNOWN)
+    }
+
+    /// Returns how maintenance mode affects a group that uses the check `id`.
+    pub(super) fn maintenance(&self, id: Option<&str>) -> Health {
+        let listed = id.and_then(|id| self.checks.get(id));
+        listed
+            .map_or(&self.node, |listed| &listed.maintenance)
+            .clone()
     }
 }
 
@@ -146,12 +199,12 @@ pub(super) fn sum(parts: impl IntoIterator<Item = Health>) -> Health {
 ///
 /// A check in the state `warning` is treated as passing, as Consul does for sessions. A [`Warning`]
 /// is evaluated separately, from the agent's responses.
-pub(super) fn checks(checks: &[Check], wanted: &Wanted) -> Health {
-    let find = |id: &str| checks.iter().find(|check| check.id == id);
+pub(super) fn checks(checks: &NodeChecks<'_>, id: Option<&str>, mode: CheckMode) -> Health {
+    let find = |id: &str| checks.get(id);
     if let Some(node) = find(NODE_MAINTENANCE) {
         return bad("node maintenance is on", &node.notes);
     }
-    let Some(id) = &wanted.check_id else {
+    let Some(id) = id else {
         return Health::Good;
     };
     let check = find(id);
@@ -162,7 +215,7 @@ pub(super) fn checks(checks: &[Check], wanted: &Wanted) -> Health {
         let what = format!("maintenance of service '{owner}' is on");
         return bad(&what, &service.notes);
     }
-    match (wanted.mode, check.map(|check| check.state)) {
+    match (mode, check.map(|check| check.state)) {
         (CheckMode::Session, _)
         | (CheckMode::Watch, Some(CheckState::Passing | CheckState::Warning)) => Health::Good,
         (CheckMode::Watch, Some(CheckState::Critical)) => {
@@ -171,12 +224,6 @@ pub(super) fn checks(checks: &[Check], wanted: &Wanted) -> Health {
         }
         (CheckMode::Watch, None) => missing(id),
     }
-}
-
-/// Returns the state of the check `id`, or `Missing` if it is not in `checks`.
-fn seen(checks: &[Check], id: &str) -> Seen {
-    let check = checks.iter().find(|check| check.id == id);
-    check.map_or(Seen::Missing, state)
 }
 
 fn state(check: &Check) -> Seen {
@@ -233,8 +280,8 @@ pub(super) fn removed(id: &str) -> Health {
 /// We look for two checks that must exist: `serfHealth`, which every agent has, and the check that
 /// our session depends on. If a check that we only poll is missing, [`checks`] reports the host as
 /// unhealthy instead.
-pub(super) fn unseen(checks: &[Check], wanted: &Wanted) -> Option<String> {
-    let sees = |id: &str| checks.iter().any(|check| check.id == id);
+pub(super) fn unseen(checks: &NodeChecks<'_>, wanted: &Wanted) -> Option<String> {
+    let sees = |id: &str| checks.contains_key(id);
     if !sees(SERF_HEALTH) {
         return Some(format!(
             "check '{SERF_HEALTH}' of this host's node is not visible: the token needs {}, unless the node \
@@ -242,14 +289,14 @@ pub(super) fn unseen(checks: &[Check], wanted: &Wanted) -> Option<String> {
             Rule::read("node_prefix", "")
         ));
     }
-    match (&wanted.check_id, wanted.mode) {
-        (Some(id), CheckMode::Session) if !sees(id) => Some(format!(
+    let id = wanted.check_ids.iter().find(|id| !sees(id))?;
+    (wanted.mode == CheckMode::Session).then(|| {
+        format!(
             "check '{id}' is not visible: register it with this host's agent; if it is \
-             registered, the token needs {}",
+         registered, the token needs {}",
             Rule::read("service_prefix", "")
-        )),
-        (Some(_), CheckMode::Session | CheckMode::Watch) | (None, _) => None,
-    }
+        )
+    })
 }
 
 /// Returns this host's health when Consul does not let us read the health checks.
@@ -257,10 +304,10 @@ pub(super) fn unseen(checks: &[Check], wanted: &Wanted) -> Option<String> {
 /// If the check is attached to our session, the host counts as healthy: Consul ends the session
 /// itself when the check fails. We only lose sight of maintenance mode. If we have to poll the
 /// check, nothing else enforces it, so this host must not lead.
-fn hidden(wanted: &Wanted) -> Health {
-    match (wanted.mode, &wanted.check_id) {
-        (CheckMode::Session, _) | (CheckMode::Watch, None) => Health::Good,
-        (CheckMode::Watch, Some(id)) => {
+fn hidden(id: &str, mode: CheckMode) -> Health {
+    match mode {
+        CheckMode::Session => Health::Good,
+        CheckMode::Watch => {
             Health::Bad(about_check(id, "cannot be read: Consul denies access").into())
         }
     }
@@ -304,7 +351,10 @@ mod tests {
 
     fn wanted(mode: CheckMode, id: &str) -> Wanted {
         let check_id = Some(id.to_owned()).filter(|id| !id.is_empty());
-        Wanted { check_id, mode }
+        Wanted {
+            check_ids: check_id.into_iter().collect(),
+            mode,
+        }
     }
 
     #[test]
@@ -396,7 +446,7 @@ mod tests {
                 "node maintenance is on: new disks",
             ),
         ] {
-            let found = match checks(&seen, &wanted(mode, id)) {
+            let found = match checks(&by_id(&seen), Some(id).filter(|id| !id.is_empty()), mode) {
                 Health::Good => String::new(),
                 Health::Bad(reason) => reason.text,
                 Health::Unknown | Health::Stale | Health::Drained | Health::Failing { .. } => {
@@ -426,7 +476,7 @@ mod tests {
             // No message is needed here, because `checks` already makes this host unhealthy.
             (Watch, "web-http", vec![serf()], ""),
         ] {
-            let message = unseen(&seen, &wanted(mode, id)).unwrap_or_default();
+            let message = unseen(&by_id(&seen), &wanted(mode, id)).unwrap_or_default();
             let as_expected = if expected.is_empty() {
                 message.is_empty()
             } else {
@@ -438,17 +488,40 @@ mod tests {
 
     #[test]
     fn unreadable_consul_check_counts_as_failed_only_if_daemon_must_monitor_it() {
-        let session = hidden(&wanted(CheckMode::Session, "web"));
+        let session = hidden("web", CheckMode::Session);
         assert_eq!(session, Health::Good);
-        let watch = hidden(&wanted(CheckMode::Watch, "web"));
+        let watch = hidden("web", CheckMode::Watch);
         assert!(matches!(watch, Health::Bad(_)), "{watch:?}");
+    }
+
+    #[test]
+    fn service_maintenance_affects_only_groups_that_use_its_check() {
+        let of_node = [
+            check("web-http", Some("web"), CheckState::Passing),
+            check("db-tcp", Some("db"), CheckState::Passing),
+            check("_service_maintenance:db", Some("db"), CheckState::Critical),
+        ];
+        let check_ids = ["web-http", "db-tcp"].map(str::to_owned).into();
+        let catalog = Catalog::of(
+            &by_id(&of_node),
+            &Wanted {
+                check_ids,
+                mode: CheckMode::Session,
+            },
+        );
+        assert!(matches!(
+            catalog.maintenance(Some("db-tcp")),
+            Health::Bad(_)
+        ));
+        assert_eq!(catalog.maintenance(Some("web-http")), Health::Good);
+        assert_eq!(catalog.maintenance(None), Health::Good);
     }
 
     #[test]
     fn long_check_output_is_truncated() {
         let mut long = check("x", None, CheckState::Critical);
         long.output = "ä".repeat(1000);
-        let Health::Bad(reason) = checks(&[long], &wanted(CheckMode::Watch, "x")) else {
+        let Health::Bad(reason) = checks(&by_id(&[long]), Some("x"), CheckMode::Watch) else {
             panic!("it is critical");
         };
         let expected = format!("check 'x' is critical: {}…", "ä".repeat(SHOWN));

@@ -1,9 +1,7 @@
-//! Applier: runs all parts of a combined health probe concurrently.
+//! Applier: runs the individual checks of a health probe, and picks the worst result.
 
 use std::net::SocketAddr;
 use std::time::Duration;
-
-use futures_util::future::join_all;
 
 use super::command::{self, CommandProbe};
 use super::host;
@@ -12,14 +10,8 @@ use super::unit::{self, UnitProbe};
 use super::url::{TlsSettings, UrlProbe};
 use crate::config::{Probe, ProbeTarget};
 
-/// The parts of a health probe, with their state between attempts. A failure names the failing
-/// part.
-pub(super) struct Parts<'a> {
-    probe: &'a Probe,
-    parts: Vec<Part<'a>>,
-}
-
-enum Part<'a> {
+/// One check of a health probe, with its state between runs.
+pub(super) enum Part<'a> {
     Url(UrlProbe),
     Command(Box<CommandProbe>),
     Unit(UnitProbe<'a>),
@@ -28,27 +20,13 @@ enum Part<'a> {
     Interface(&'a str),
 }
 
-impl<'a> Parts<'a> {
-    pub(super) fn of(probe: &'a Probe, tls: &TlsSettings) -> Self {
-        let parts = probe.what.parts().iter();
-        let parts = parts.filter_map(|target| Part::of(target, probe.timeout, tls));
-        Self {
-            probe,
-            parts: parts.collect(),
-        }
-    }
-}
-
-impl HealthProbe for Parts<'_> {
-    async fn run_probe(&mut self) -> ProbeResult {
-        let results = join_all(self.parts.iter_mut().map(Part::run_probe)).await;
-        let (target, result) = worst(&self.probe.what, results);
-        result.about(target)
-    }
-}
-
 impl<'a> Part<'a> {
-    fn of(target: &'a ProbeTarget, timeout: Duration, tls: &TlsSettings) -> Option<Self> {
+    /// Returns `None` for [`ProbeTarget::All`], which is no single check.
+    pub(super) fn of(
+        target: &'a ProbeTarget,
+        timeout: Duration,
+        tls: &TlsSettings,
+    ) -> Option<Self> {
         Some(match target {
             ProbeTarget::Url(url) => Self::Url(UrlProbe::new(url.clone(), timeout, tls.clone())),
             ProbeTarget::Command(command) => {
@@ -61,7 +39,9 @@ impl<'a> Part<'a> {
             ProbeTarget::All(_) => return None,
         })
     }
+}
 
+impl HealthProbe for Part<'_> {
     async fn run_probe(&mut self) -> ProbeResult {
         match self {
             Self::Url(url) => url.run_probe().await,
@@ -100,7 +80,7 @@ pub(super) async fn try_once(
 }
 
 /// Returns the first failed part, or else the first that could not be run, or else success.
-fn worst(what: &ProbeTarget, results: Vec<ProbeResult>) -> (&ProbeTarget, ProbeResult) {
+pub(super) fn worst(what: &ProbeTarget, results: Vec<ProbeResult>) -> (&ProbeTarget, ProbeResult) {
     let bad = what.parts().iter().zip(results);
     let bad = bad.filter(|(_, result)| *result != ProbeResult::Answered(Ok(())));
     let worst = bad.min_by_key(|(_, result)| matches!(result, ProbeResult::NotRun(_)));

@@ -3,7 +3,7 @@
 //! The agent runs the checks itself, so it knows their state even while the servers are
 //! unreachable.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use tokio::sync::watch;
 use tokio::time::{MissedTickBehavior, interval};
@@ -12,90 +12,23 @@ use vip_core::election::check::POLL_INTERVAL;
 use vip_core::election::health::Health;
 use vip_store::consul::own_agent::{OwnAgent, Response};
 
-use super::evaluate::{Listed, Shown, Wanted};
+use super::GroupHealths;
+use super::evaluate::{Catalog, Shown, Wanted};
 use super::polled::PolledCheck;
 use super::probe::report_change;
-use crate::config::CheckMode;
 
-/// A Consul health check that one or more groups depend on.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct GroupCheck {
-    pub(crate) id: String,
-    /// Whether the daemon acts only on this check's `warning` state, and ignores `critical`.
-    ///
-    /// It can ignore `critical` if Consul stops the leader anyway, by ending its session. The group
-    /// then does not depend on the Consul agent that we poll, and can continue through another
-    /// agent if that one is down.
-    ///
-    /// The field is false if the leader's peers can extend its lease without Consul, because ending
-    /// the session would not stop such a leader.
-    pub(crate) only_warns: bool,
-}
-
-impl GroupCheck {
-    /// Returns how a polled result of this check affects the groups that use the check. The result
-    /// is passed on unchanged, unless `only_warns` is set: then everything except `Failing` becomes
-    /// `Good`.
-    pub(super) fn counted(&self, health: Option<&Health>) -> Health {
-        match health {
-            Some(failing @ Health::Failing { .. }) => failing.clone(),
-            _ if self.only_warns => Health::Good,
-            health => health.cloned().unwrap_or_default(),
-        }
-    }
-}
-
-/// The Consul checks that groups have subscribed to, and their results.
-#[derive(Clone, Default)]
-pub struct GroupChecks {
-    /// For each check, the channel that publishes the health of the groups that use it.
-    pub(super) healths: watch::Sender<BTreeMap<GroupCheck, watch::Sender<Health>>>,
-    warnings: watch::Sender<BTreeMap<String, String>>,
-    /// The IDs of checks that a group's Consul session depends on, but that neither the agent nor
-    /// the catalog lists.
-    hidden: watch::Sender<BTreeSet<String>>,
-}
-
-impl GroupChecks {
-    /// Returns a receiver for this host's health combined with `check`. The check is polled for as
-    /// long as it has a receiver.
-    pub(crate) fn subscribe(&self, check: &GroupCheck) -> watch::Receiver<Health> {
-        let (sender, mut health) = watch::channel(Health::Unknown);
-        self.healths.send_if_modified(|checks| {
-            let is_new = !checks.contains_key(check);
-            health = checks.entry(check.clone()).or_insert(sender).subscribe();
-            is_new
-        });
-        health
-    }
-
-    /// Returns the warning text of the check `id`, if it has a warning that does not affect the
-    /// health.
-    pub(crate) fn warning(&self, id: &str) -> Option<String> {
-        self.warnings.borrow().get(id).cloned()
-    }
-
-    /// Returns whether the check `id` is invisible to this daemon, for example because its ACL
-    /// token may not read it.
-    ///
-    /// This applies to a check that is bound to a session, but that neither the Consul agent nor
-    /// the catalog lists. Consul still ends the session if the check turns critical, but the daemon
-    /// cannot see a `warning`.
-    pub(crate) fn is_hidden(&self, id: &str) -> bool {
-        self.hidden.borrow().contains(id)
-    }
-
-    /// Drops the checks that have no subscriber, and returns the IDs of the rest.
-    fn in_use(&self) -> BTreeSet<String> {
-        self.healths.send_if_modified(|checks| {
-            checks.retain(|_, sender| !sender.is_closed());
-            false
-        });
-        self.healths
-            .borrow()
-            .keys()
-            .map(|check| check.id.clone())
-            .collect()
+/// Returns how the polled result of a Consul check affects the groups that use the check.
+///
+/// With `only_warns`, the daemon acts only on the check's `warning` state, and ignores `critical`.
+/// It can do so if Consul stops the leader anyway, by ending its session. The group then does not
+/// depend on the Consul agent that we poll, and can continue through another agent if that one is
+/// down. It cannot do so if the leader's peers can extend its lease without Consul, because ending
+/// the session would not stop such a leader.
+pub(super) fn counted(health: Option<&Health>, only_warns: bool) -> Health {
+    match health {
+        Some(failing @ Health::Failing { .. }) => failing.clone(),
+        _ if only_warns => Health::Good,
+        health => health.cloned().unwrap_or_default(),
     }
 }
 
@@ -103,22 +36,22 @@ impl GroupChecks {
 /// returns. It sends no requests while no check is in use, and polls at once when the catalog
 /// changes.
 pub(super) async fn follow(
-    wanted: impl Fn() -> Wanted,
-    groups: &GroupChecks,
-    mut catalog: watch::Receiver<Listed>,
+    mut wanted: watch::Receiver<Wanted>,
+    groups: &GroupHealths,
+    mut catalog: watch::Receiver<Catalog>,
     mut agent: Option<OwnAgent>,
     report: &watch::Sender<BTreeMap<String, Health>>,
 ) {
-    let mut subscriptions = groups.healths.subscribe();
     let mut polls = interval(POLL_INTERVAL);
     polls.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut checks: BTreeMap<String, PolledCheck> = BTreeMap::new();
     let mut response: Option<Response> = None;
     loop {
         let (now, listed) = (clock::now(), catalog.borrow().clone());
-        let Wanted { check_id, mode } = wanted();
-        let mut ids = groups.in_use();
-        ids.extend(check_id.filter(|_| mode == CheckMode::Watch));
+        let Wanted {
+            check_ids: ids,
+            mode,
+        } = wanted.borrow().clone();
         checks.retain(|id, _| ids.contains(id));
         for id in ids {
             checks
@@ -135,7 +68,7 @@ pub(super) async fn follow(
                         check.interrupted(now);
                     }
                     let in_catalog = answer.in_catalog.get(id).copied();
-                    check.take(now, shown.as_ref(), in_catalog, mode, &listed);
+                    check.take(now, shown.as_ref(), in_catalog, mode, listed.of_check(id));
                 }
                 let unlisted = checks.iter().filter(|(_, check)| check.needs_catalog);
                 agent.request_catalog(unlisted.map(|(id, _)| id.clone()).collect());
@@ -150,7 +83,7 @@ pub(super) async fn follow(
         }
         let healths = checks
             .iter()
-            .map(|(id, check)| (id.clone(), check.health(now, mode, &listed)));
+            .map(|(id, check)| (id.clone(), check.health(now, mode, listed.of_check(id))));
         report_change(report, healths.collect());
         let warnings = checks
             .iter()
@@ -162,7 +95,7 @@ pub(super) async fn follow(
             Some(response) = async { Some(agent.as_mut()?.response().await) } => Some(response),
             _ = polls.tick(), if !checks.is_empty() => None,
             Ok(()) = catalog.changed() => None,
-            Ok(()) = subscriptions.changed() => None,
+            Ok(()) = wanted.changed() => None,
             else => std::future::pending().await,
         };
     }
@@ -184,10 +117,7 @@ mod tests {
             },
         );
         for health in [Health::Unknown, Health::Stale, bad, failing.clone()] {
-            let counted = |only_warns| {
-                let id = "db".to_owned();
-                GroupCheck { id, only_warns }.counted(Some(&health))
-            };
+            let counted = |only_warns| counted(Some(&health), only_warns);
             assert_eq!(counted(false), health);
             let expected = if health == failing {
                 &failing

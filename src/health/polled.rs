@@ -80,7 +80,7 @@ impl PolledCheck {
             return;
         }
         self.blip_since = None;
-        let in_catalog = self.own(listed).and_then(|listed| listed.seen.as_ref());
+        let in_catalog = listed.seen.as_ref();
         self.is_hidden = is_unlisted
             && !self.needs_catalog
             && in_catalog.is_none_or(|seen| *seen == Seen::Missing)
@@ -115,8 +115,7 @@ impl PolledCheck {
         // The agent has never listed this check, and it is not attached to a Consul session, so
         // Consul will not act on a failure for us. Look in the catalog too, since some checks, like
         // `serfHealth`, exist only there.
-        let by_catalog = self.own(listed).map(|listed| listed.health.clone());
-        evaluate::sum([by_catalog.unwrap_or_default(), by_agent])
+        evaluate::sum([listed.health.clone(), by_agent])
     }
 
     /// Returns the check's warning text for the host's report, if it has a warning that does not
@@ -138,12 +137,8 @@ impl PolledCheck {
         // A reloading Consul agent briefly reports checks as missing or without a result, and we
         // want to ignore that. Such temporary states never reach the catalog, so a state that the
         // catalog also shows is real.
-        let in_catalog = self.own(listed).and_then(|listed| listed.seen.as_ref());
+        let in_catalog = listed.seen.as_ref();
         has_no_result && in_catalog != Some(seen) && self.tracker.verdict(now) == Verdict::Passing
-    }
-
-    fn own<'a>(&self, listed: &'a Listed) -> Option<&'a Listed> {
-        (listed.id.as_ref() == Some(&self.id)).then_some(listed)
     }
 }
 
@@ -162,7 +157,7 @@ mod tests {
     /// failing, `-` bad.
     fn healths(mode: CheckMode, in_catalog: Option<Seen>, answers: &str) -> String {
         let listed = Listed {
-            id: Some("db".to_owned()),
+            maintenance: Health::Good,
             health: evaluate::missing("db"),
             seen: in_catalog,
         };

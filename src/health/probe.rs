@@ -48,13 +48,30 @@ impl ProbeResult {
 
 /// A way to probe this host's health.
 pub(super) trait HealthProbe: Send {
-    /// Runs the probe once. Returns within the timeout. Cancel safe.
+    /// Returns the result of the next run.
     fn run_probe(&mut self) -> impl Future<Output = ProbeResult> + Send;
 }
 
-/// Runs the probe in a loop, and publishes the health on `report`. The interval is measured from
-/// start to start, and a longer run delays the next. Errors from `prober` must name the probe.
-pub(super) async fn follow(
+/// Runs a check in a loop, and publishes each result. `every` is measured from start to start, and a
+/// longer run delays the next.
+pub(super) async fn repeat(
+    every: Duration,
+    mut check: impl HealthProbe,
+    results: &watch::Sender<Option<ProbeResult>>,
+) {
+    let mut starts = interval(every);
+    starts.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    loop {
+        starts.tick().await;
+        results.send_replace(Some(check.run_probe().await));
+        // Let the probes count this result before the next one replaces it.
+        tokio::task::yield_now().await;
+    }
+}
+
+/// Derives the health from the successive results of `prober`, and publishes it on `report`. Errors
+/// from `prober` must name the check.
+pub(super) async fn count(
     probe: &Probe,
     mut prober: impl HealthProbe,
     report: &watch::Sender<Health>,
@@ -72,11 +89,8 @@ pub(super) async fn follow(
         };
     }
     let mut rise = HealthCounter::new(probe.fall, probe.rise, known);
-    let mut starts = interval(probe.interval);
-    starts.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut unavailable_since = None;
     loop {
-        starts.tick().await;
         let answer = match prober.run_probe().await {
             ProbeResult::Answered(answer) => {
                 unavailable_since = None;
@@ -133,6 +147,7 @@ mod tests {
     use tokio::time::sleep;
 
     use super::*;
+    use crate::health::probes::Rounds;
 
     /// A probe that takes the given milliseconds for each answer, records when it was asked, and
     /// hangs after the last answer.
@@ -149,7 +164,7 @@ mod tests {
             match self.answers.pop_front() {
                 Some((milliseconds, answer)) => {
                     sleep(Duration::from_millis(milliseconds)).await;
-                    answer.about(&ProbeTarget::Command("x".to_owned()))
+                    answer
                 }
                 None => std::future::pending().await,
             }
@@ -179,6 +194,11 @@ mod tests {
             started,
             probed_at,
         };
+        let (results_tx, results) = watch::channel(None);
+        let rounds = Rounds {
+            what: probe.what.clone(),
+            checks: vec![results],
+        };
         let mut changes = Vec::new();
         let watching = async {
             while health.changed().await.is_ok() {
@@ -186,7 +206,9 @@ mod tests {
             }
         };
         tokio::select! {
-            () = follow(&probe, prober, &report) => {}
+            biased;
+            () = repeat(probe.interval, prober, &results_tx) => {}
+            () = count(&probe, rounds, &report) => {}
             () = watching => {}
             _ = probed_rx.wait_for(|probed_at| probed_at.len() == last) => {}
         }

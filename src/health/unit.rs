@@ -17,6 +17,7 @@ use futures_util::future::BoxFuture;
 use nix::errno::Errno;
 use nix::sys::signal::kill;
 use nix::unistd::Pid;
+use tokio::net::UnixStream;
 use tokio::time::timeout;
 use tracing::warn;
 use vip_core::election::cause::Cause;
@@ -165,7 +166,9 @@ impl Inspector {
         parts.extend(self.last_running.clone());
         for name in parts {
             let part = self.systemctl.show(&name).await?;
-            if state_to_result(part.get("ActiveState")).is_ok() || is_alive(part.get("PIDFile")) {
+            if state_to_result(part.get("ActiveState")).is_ok()
+                || runs_anyway(part.get("PIDFile")).await
+            {
                 self.last_running = Some(name);
                 return Ok(Ok(()));
             }
@@ -178,8 +181,23 @@ impl Inspector {
     }
 }
 
-/// Returns whether `pid_file` names a process that exists. For a stopped unit, this shows that
-/// another program, such as Patroni or `pg_ctl`, has started the service since.
+/// Returns whether another program, such as Patroni or `pg_ctl`, runs the service of a stopped unit
+/// that has this `pid_file`.
+async fn runs_anyway(pid_file: &str) -> bool {
+    is_alive(pid_file)
+        || pid_file.starts_with("/run/") && has_postgres_beside(Path::new(pid_file)).await
+}
+
+/// Returns whether a PostgreSQL server listens on the default socket in the directory of `pid_file`.
+/// A server with its own data directory writes no PID file there. Other sockets prove nothing,
+/// because a connection pooler puts its socket into the same directory.
+async fn has_postgres_beside(pid_file: &Path) -> bool {
+    UnixStream::connect(pid_file.with_file_name(".s.PGSQL.5432"))
+        .await
+        .is_ok()
+}
+
+/// Returns whether `pid_file` names a process that exists.
 fn is_alive(pid_file: &str) -> bool {
     // Read only a regular file on tmpfs, because this thread must not block.
     let path = Path::new(pid_file);
@@ -222,6 +240,18 @@ fn link(name: &str) -> Result<(), Explanation> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn only_live_default_socket_shows_that_postgres_runs_without_its_unit() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = |name| directory.path().join(name);
+        let _pooler = tokio::net::UnixListener::bind(path(".s.PGSQL.6432")).unwrap();
+        assert!(!has_postgres_beside(&path("17-main.pid")).await);
+        let server = tokio::net::UnixListener::bind(path(".s.PGSQL.5432")).unwrap();
+        assert!(has_postgres_beside(&path("17-main.pid")).await);
+        drop(server);
+        assert!(!has_postgres_beside(&path("17-main.pid")).await);
+    }
 
     #[test]
     fn systemd_unit_is_reported_as_starting_only_in_activating_state() {

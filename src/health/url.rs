@@ -84,7 +84,7 @@ impl HealthProbe for UrlProbe {
 }
 
 impl Client {
-    fn new(url: &Url, HealthTls { tls, reread }: HealthTls) -> Result<Self, String> {
+    fn new(url: &Url, HealthTls { tls, reread, .. }: HealthTls) -> Result<Self, String> {
         let certificates =
             (url.scheme() == "https").then(|| Certificates::new(Server::HealthUrl, &tls, reread));
         let certificates = certificates.transpose().map_err(request_error)?;

@@ -1,7 +1,9 @@
 //! Applier: checks, without running them, whether the `on-leader` and `on-address` hooks are
 //! executable. The status uses the result to report whether a failover would work.
 
+use std::collections::BTreeMap;
 use std::os::unix::fs::MetadataExt;
+use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
 use nix::unistd::{AccessFlags, access};
@@ -9,7 +11,7 @@ use tokio::sync::watch;
 use tokio::task::spawn_blocking;
 use vip_base::clock::tick;
 
-use crate::config::{HookKind, Hooks};
+use crate::config::{Config, HookKind, Hooks};
 use crate::process::interpreter;
 use crate::status::checks::HookProgram;
 use crate::status::registry::StatusRegistry;
@@ -17,24 +19,37 @@ use crate::status::registry::StatusRegistry;
 const CHECK_INTERVAL: Duration = Duration::from_secs(4);
 
 /// Inspects the hook programs periodically, and publishes the results on `registry`. Never returns.
-pub(crate) async fn check(registry: StatusRegistry, hooks: watch::Receiver<Hooks>) {
+pub(crate) async fn check(registry: StatusRegistry, config: watch::Receiver<Arc<Config>>) {
     loop {
-        let Hooks {
-            on_leader,
-            on_address,
-            ..
-        } = hooks.borrow().clone();
-        let mut found = Vec::new();
-        for (hook, command) in [
-            (HookKind::Leader.hook(), on_leader),
-            (Hooks::ON_ADDRESS, on_address),
-        ] {
-            if let Some(command) = command {
-                let program = spawn_blocking(move || inspect(command)).await;
-                found.push((hook, program.unwrap_or_default()));
+        let groups = config.borrow().groups.clone();
+        let (mut found, mut programs) = (BTreeMap::<_, Vec<_>>::new(), BTreeMap::new());
+        for group in &groups {
+            let Hooks {
+                on_leader,
+                on_address,
+                ..
+            } = &*group.hooks;
+            for (hook, command) in [
+                (HookKind::Leader.hook(), on_leader),
+                (Hooks::ON_ADDRESS, on_address),
+            ] {
+                let Some(command) = command else { continue };
+                // Thousands of groups may have the same hook, so inspect each command once.
+                if !programs.contains_key(command) {
+                    let owned = command.clone();
+                    let program = spawn_blocking(move || inspect(owned)).await;
+                    programs.insert(command, Arc::new(program.unwrap_or_default()));
+                }
+                let program = programs
+                    .get(command)
+                    .map(|program| (hook, Arc::clone(program)));
+                found
+                    .entry(group.name().to_owned())
+                    .or_default()
+                    .extend(program);
             }
         }
-        registry.update_checks(|checks| checks.hooks = found);
+        registry.update_checks(|checks| checks.hooks = Arc::new(found));
         tick(CHECK_INTERVAL).await;
     }
 }

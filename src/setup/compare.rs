@@ -233,7 +233,7 @@ async fn read(name: &str) -> Option<(config::Group, Settings, GroupRead)> {
         .await;
     Some((
         config::Group::clone(own),
-        Settings::of(&config, own),
+        Settings::of(own),
         entries.ok()?.read,
     ))
 }

@@ -80,8 +80,8 @@ pub(crate) struct Checks {
     /// The results of this host's network checks, by group. `None` on a witness, in Patroni mode,
     /// and if this host manages no VIPs.
     pub(crate) network: Option<Arc<BTreeMap<String, NetworkReport>>>,
-    /// The hooks that run when this host takes over, each with the name of its option.
-    pub(crate) hooks: Vec<(&'static str, HookProgram)>,
+    /// The hooks that run when this host takes over, by group.
+    pub(crate) hooks: Arc<BTreeMap<String, TakeoverHooks>>,
     /// The state of Patroni's members, including whether each could get the VIP. `None` except in
     /// Patroni mode.
     pub(crate) patroni: Option<Patroni>,
@@ -98,6 +98,9 @@ pub(crate) struct Companion {
     /// The IPs that another candidate might add as the next leader.
     pub(crate) standby_vips: Vec<IpAddr>,
 }
+
+/// The hooks that run when this host takes a group over, each with the name of its option.
+pub(crate) type TakeoverHooks = Vec<(&'static str, Arc<HookProgram>)>;
 
 /// The result of checking a hook's command without running it.
 #[derive(Clone, Debug, Default, PartialEq)]

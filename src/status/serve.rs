@@ -57,7 +57,8 @@ pub async fn serve_tcp(mut listen: watch::Receiver<Option<SocketAddr>>, registry
         };
         tokio::select! {
             () = serving => {}
-            changed = listen.changed() => if changed.is_err() { return },
+            // Rebind only for a different address, because that closes the open connections.
+            changed = listen.wait_for(|newest| *newest != address) => if changed.is_err() { return },
         }
     }
 }

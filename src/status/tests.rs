@@ -75,15 +75,19 @@ const FAULTS: &[(Kind, Fault)] = &[
     (Kind::Hook, |site, on| {
         hook_has_failed(&mut site.b);
         let changed_at = UNIX_EPOCH + Duration::from_secs(if on { 5 } else { 15 });
-        site.b.checks.hooks[0].1.changed_at = Some(changed_at);
+        hook_program(&mut site.b).changed_at = Some(changed_at);
     }),
     (Kind::Hook, |site, on| {
         hook_has_failed(&mut site.b);
-        site.b.checks.hooks[0].1.command += if on { "" } else { " --fixed" };
+        hook_program(&mut site.b).command += if on { "" } else { " --fixed" };
     }),
     (Kind::LacksCheck, |site, on| {
         site.a.checks.settings = settings(json!({"checks": ["health-port"]}));
         site.b.checks.settings = settings(json!({"checks": list(!on, "health-port")}));
+    }),
+    (Kind::OtherFile, |site, on| {
+        site.a.checks.settings = settings(json!({"file": {"health-port": 1}}));
+        site.b.checks.settings = settings(json!({"file": {"health-port": 1 + u8::from(on)}}));
     }),
     (Kind::NewAddress, |site, on| {
         lock(&site.b.snapshot.others).record_new(&NewAddresses {
@@ -243,7 +247,7 @@ fn urls_in_report_of_earlier_release_are_cut() {
 fn hook_failure_stays_in_status_after_the_hooks_command_line_is_edited() {
     let mut site = Site::new();
     hook_has_failed(&mut site.a);
-    site.a.checks.hooks[0].1.command += " --fixed";
+    hook_program(&mut site.a).command += " --fixed";
     assert!(site.codes().contains(Kind::Hook.code()));
 }
 
@@ -263,6 +267,11 @@ fn conflict_ends_while_vip_is_away(site: &mut Site, on: bool) {
 }
 
 /// Records that `on-leader` failed 10 s after the epoch.
+fn hook_program(daemon: &mut site::Daemon) -> &mut HookProgram {
+    let hooks = Arc::make_mut(&mut daemon.checks.hooks).values_mut().next();
+    Arc::make_mut(&mut hooks.unwrap()[0].1)
+}
+
 fn hook_has_failed(daemon: &mut site::Daemon) {
     let (command, at) = (
         "/opt/start".to_owned(),
@@ -272,7 +281,7 @@ fn hook_has_failed(daemon: &mut site::Daemon) {
         command: command.clone(),
         ..HookProgram::default()
     };
-    daemon.checks.hooks = vec![("on-leader", program)];
+    daemon.checks.hooks = Arc::new(of_group(true, vec![("on-leader", Arc::new(program))]));
     let runs = &daemon.snapshot.about.hooks;
     lock(&runs.unfinished).insert("on-leader", Unfinished::Failed { command, at });
 }

@@ -138,6 +138,9 @@ pub struct BindingSettings {
     pub machine: Option<MachineId>,
     /// Whether this host is a witness, which only extends the leader's lease and never leads.
     pub witness: bool,
+    /// Whether one stream of heartbeats serves this group and others. Peers expect one stream for
+    /// each session, so a group that sends its own heartbeats gets a different session.
+    pub shares_heartbeats: bool,
 }
 
 impl BindingSettings {
@@ -157,11 +160,13 @@ impl BindingSettings {
             liveness_ttl,
             machine,
             witness: _,
+            shares_heartbeats,
         } = self;
         (ttl, lock_delay) == (&theirs.ttl, &theirs.lock_delay)
             && *session_lock_delay == theirs.session_lock_delay
             && (check_id, liveness_ttl) == (&theirs.check_id, &theirs.liveness_ttl)
             && *machine == theirs.machine
+            && *shares_heartbeats == theirs.shares_heartbeats
     }
 }
 

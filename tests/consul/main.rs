@@ -241,6 +241,7 @@ pub(crate) fn binding_settings(value: &str, lock_delay: Duration) -> BindingSett
         liveness_ttl: None,
         machine: None,
         witness: false,
+        shares_heartbeats: true,
     }
 }
 

@@ -10,6 +10,7 @@ mod credentials;
 mod drop_in;
 mod duration;
 mod endpoints;
+mod entries;
 mod etcd;
 mod follow;
 mod groups;

@@ -7,13 +7,14 @@ mod server;
 use std::collections::BTreeSet;
 use std::io::Read;
 use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::{oneshot, watch};
 use tokio::task::JoinHandle;
 use vip_core::election::health::Health;
-use vip_elector::config::{CheckMode, HealthTls, Probe, ProbeTarget};
-use vip_elector::health::{self, GroupChecks, Sources};
+use vip_elector::config::{CheckMode, Probe, ProbeTarget};
+use vip_elector::health::{self, GroupHealths, GroupSources, Sources};
 use vip_store::any::Any;
 use vip_store::consul::{Client, ConsulConnection};
 
@@ -26,6 +27,7 @@ const GENEROUS: Duration = Duration::from_secs(30);
 struct Host {
     health: watch::Receiver<Health>,
     sources: watch::Sender<Sources>,
+    healths: GroupHealths,
     running: JoinHandle<()>,
 }
 
@@ -39,21 +41,22 @@ impl Host {
     }
 
     fn through(sources: Sources, client: Client) -> Self {
-        let (sender, health) = watch::channel(Health::Unknown);
-        let (sources, followed) = watch::channel(sources);
-        let running = tokio::spawn(async move {
-            let (tls, groups) = (
-                watch::channel(HealthTls::default()).1,
-                GroupChecks::default(),
-            );
-            let store = Any::Consul(ConsulConnection::new(client));
-            health::run("g", followed, tls, &groups, store, sender).await;
-        });
+        let (healths, (sources, followed)) = (GroupHealths::default(), watch::channel(sources));
+        let (store, published) = (Any::Consul(ConsulConnection::new(client)), healths.clone());
+        let running =
+            tokio::spawn(async move { health::run("all", followed, &published, store).await });
         Self {
-            health,
+            health: healths.subscribe("g"),
             sources,
+            healths,
             running,
         }
+    }
+
+    /// Makes the other methods refer to the health in `group`.
+    fn of_group(&mut self, group: &str) -> &mut Self {
+        self.health = self.healths.subscribe(group);
+        self
     }
 
     async fn becomes(&mut self, expected: &Health) {
@@ -92,10 +95,18 @@ impl Host {
 
 fn watching(probe: Option<Probe>, check_id: Option<&str>) -> Sources {
     Sources {
-        probe,
-        check_id: check_id.map(str::to_owned),
+        groups: vec![group("g", probe, check_id)],
         check_mode: CheckMode::Watch,
         trigger_values: BTreeSet::new(),
+    }
+}
+
+fn group(name: &str, probe: Option<Probe>, check_id: Option<&str>) -> GroupSources {
+    GroupSources {
+        group: name.to_owned(),
+        probe: probe.map(Arc::new),
+        tls: Arc::default(),
+        check_id: check_id.map(str::to_owned),
     }
 }
 
@@ -423,10 +434,8 @@ async fn host_is_unhealthy_if_consul_denies_access_to_a_monitored_check() {
     let consul = Server::consul();
     consul.show(403, "Permission denied");
     let sources = |check_mode| Sources {
-        probe: None,
-        check_id: Some("web".to_owned()),
         check_mode,
-        trigger_values: BTreeSet::new(),
+        ..watching(None, Some("web"))
     };
     Host::of(sources(CheckMode::Session), &consul)
         .is_good()
@@ -446,14 +455,64 @@ async fn host_is_unhealthy_if_consul_denies_access_to_a_monitored_check() {
 }
 
 #[tokio::test]
-async fn health_task_ends_when_receiver_is_dropped() {
-    let consul = Server::consul();
-    let host = Host::start(None, None, &consul);
-    drop(host.health);
-    tokio::time::timeout(GENEROUS, host.running)
-        .await
-        .unwrap()
-        .unwrap();
+async fn each_group_follows_its_own_check() {
+    let (consul, web) = (Server::consul(), Server::of_one_page());
+    let groups = vec![
+        group("g", Some(command("true")), None),
+        group("web", Some(url(&web)), None),
+    ];
+    let mut host = Host::of(
+        Sources {
+            groups,
+            ..watching(None, None)
+        },
+        &consul,
+    );
+    host.is_good().await;
+    let untouched = host.health.clone();
+    host.of_group("web").is_good().await;
+    web.show(503, "");
+    host.is_bad("health-url returned HTTP 503, 2 times in a row")
+        .await;
+    assert!(!untouched.has_changed().unwrap());
+}
+
+#[tokio::test]
+async fn check_in_several_groups_runs_once_and_survives_reload() {
+    let (consul, directory) = (Server::consul(), tempfile::tempdir().unwrap());
+    let runs = directory.path().join("runs");
+    let counted = ProbeTarget::Command(format!("echo run >>{}", runs.display()));
+    let hourly = |what, fall| {
+        Some(Probe {
+            interval: Duration::from_secs(3600),
+            fall,
+            ..probe(what)
+        })
+    };
+    let both = ProbeTarget::All(vec![
+        counted.clone(),
+        ProbeTarget::Interface("missing0".to_owned()),
+    ]);
+    let groups = vec![
+        group("g", hourly(counted.clone(), 1), None),
+        group("both", hourly(both, 2), None),
+    ];
+    let mut host = Host::of(
+        Sources {
+            groups,
+            ..watching(None, None)
+        },
+        &consul,
+    );
+    host.is_good().await;
+    host.of_group("both")
+        .is_bad("health-interface missing0 does not exist")
+        .await;
+    let added = group("added", hourly(counted, 3), None);
+    host.sources
+        .send_modify(|sources| sources.groups.push(added));
+    host.of_group("added").is_good().await;
+    assert_eq!(std::fs::read_to_string(runs).unwrap(), "run\n");
 }
 
 #[tokio::test]
@@ -469,9 +528,10 @@ async fn changing_the_health_check_does_not_reset_current_health_state() {
     };
     let reason = format!("{} exited with status 7, 3 times in a row", probe.what);
     host.sources
-        .send_modify(|sources| sources.probe = Some(probe));
+        .send_modify(|sources| sources.groups[0].probe = Some(probe.into()));
     host.is_bad(&reason).await;
-    host.sources.send_modify(|sources| sources.probe = None);
+    host.sources
+        .send_modify(|sources| sources.groups[0].probe = None);
     host.is_good().await;
 }
 

@@ -112,6 +112,7 @@ impl<C: Connection> Host<C> {
             liveness_ttl: None,
             machine: None,
             witness: false,
+            shares_heartbeats: true,
         }
     }
 

@@ -18,7 +18,8 @@ use crate::config::options::{
     ETCD_PASSWORD_FILE, HEALTH_CA_FILE, HTTP_AUTH_FILE, OwnOption, PATRONI_CA_FILE,
     PATRONI_CERT_FILE, PATRONI_KEY_FILE,
 };
-use crate::config::{Config, Flags, Sources};
+use crate::config::origin::Written;
+use crate::config::{Config, Flags, HealthTls, Sources};
 
 /// The filesystem functions with which a running daemon re-reads files.
 #[derive(Clone, Copy)]
@@ -42,26 +43,39 @@ impl Config {
         ];
         let (lines, access) = (&self.lines, &self.access);
         self.renewal = Renewal {
-            tls: Some(disk.tls(&access.tls, lines, of_patroni.map(|options| &options[1..]))),
+            tls: Some(disk.tls(
+                &access.tls,
+                of_patroni.map(|options| lines.file(&options[1..])),
+            )),
             login: access
                 .http_auth
                 .as_ref()
                 .and_then(|login| disk.login(login, lines)),
         };
         if let Some(follow) = &mut self.follow {
-            follow.reread_tls = Some(disk.tls(&follow.patroni_tls, lines, of_patroni));
+            follow.reread_tls = Some(disk.tls(
+                &follow.patroni_tls,
+                of_patroni.map(|options| lines.file(options)),
+            ));
         }
-        let health = &mut self.health_tls;
-        health.reread = Some(disk.tls(&health.tls, lines, [&[HEALTH_CA_FILE], &[], &[]]));
+        for group in &mut self.groups {
+            let mut health = HealthTls::clone(&group.health_tls);
+            let Some((path, origin)) = health.ca_file.clone() else {
+                continue;
+            };
+            let ca = (HEALTH_CA_FILE.name, Written::new(path, origin));
+            health.reread = Some(disk.tls(&health.tls, [Some(ca), None, None]));
+            Arc::make_mut(group).health_tls = Arc::new(health);
+        }
         self
     }
 }
 
 impl Disk {
-    /// Returns a callback that re-reads the TLS files. `options` lists the options that can name
-    /// the CA, the certificate and the key, in that order.
-    fn tls(self, first: &Tls, lines: &Lines, options: [&[OwnOption]; 3]) -> Reread<Tls> {
-        let [ca, certificate, key] = options.map(|candidates| lines.file(candidates));
+    /// Returns a callback that re-reads the TLS files. `files` are the CA, the certificate and the
+    /// key, in that order, each with the option that names it.
+    fn tls(self, first: &Tls, files: [Option<(&'static str, Written)>; 3]) -> Reread<Tls> {
+        let [ca, certificate, key] = files;
         let (verify, pair) = (first.verify, certificate.zip(key).map(<[_; 2]>::from));
         self.reread(move |reader| {
             let roots = ca

@@ -69,10 +69,9 @@ pub enum WarningKind {
     )]
     NoInterfaceYet,
     #[error(
-        "differs from {other}; each check still applies to its own groups, but only node \
-         maintenance is detected; to detect service maintenance too, run one daemon for each check"
+        "is ignored, because {shared} has no group of that name; correct the name or remove it"
     )]
-    SeveralChecks { other: Origin },
+    NoSuchEntry { shared: Origin },
     #[error(
         "values use {prefixes} different key prefixes, and each prefix needs a separate watch; \
          use a common prefix, as in service/vips/web and service/vips/db"

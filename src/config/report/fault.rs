@@ -45,7 +45,10 @@ pub enum Fault {
     NotYaml { reason: String },
     #[error("has a `!` that YAML drops, which would invert the meaning; use `{spelling}`")]
     Negation { spelling: String },
-    #[error("contains more than {max} values; check for a recursive YAML alias")]
+    #[error(
+        "contains more than {max} values; check for a recursive YAML alias, or divide the groups \
+         among several files"
+    )]
     TooManyValues { max: usize },
     #[error("is empty; set at least dcs-type, dcs-endpoints and trigger-key")]
     EmptyFile,
@@ -100,6 +103,23 @@ pub enum Fault {
         "applies to a single group, but --config-dir is for several; unset it, and {}", instead(.key)
     )]
     GroupsOfADirectory { key: &'static str },
+
+    // Entries of `groups`.
+    #[error(
+        "is not a valid name for a group; use at most {max} letters, digits, `-`, `_` and `.`, \
+         starting with a letter or digit"
+    )]
+    EntryName { max: usize },
+    #[error("applies to the whole daemon, so one group cannot set it; move it out of `groups:`")]
+    NotForEntry,
+    #[error("is not needed under `groups:`; put its options directly under the group's name")]
+    SectionInEntry,
+    #[error("must be the same on all hosts; set it in the shared file, not in the local one")]
+    LocalKey,
+    #[error("turns off the daemon's last group; enable a group, or stop the service")]
+    NoGroupLeft,
+    #[error("does not apply to `vip-elector follow`; run one follower for each VIP")]
+    GroupsOfFollower,
 
     // Groups.
     #[error("is missing; add it, for example `{example}`")]
@@ -203,11 +223,6 @@ pub enum Fault {
     LockDelayBelowLease,
     #[error("needs a check to watch; set check-id, or remove check-mode")]
     NothingToWatch,
-    #[error(
-        "differs from {other}, but --check-mode=watch supports only one check; use the same \
-         check in both, remove check-mode, or run one daemon for each check"
-    )]
-    ChecksToWatch { other: Origin },
 
     // Health, liveness, peers.
     #[error("has an empty value; use `{spelling}`, or remove the key")]

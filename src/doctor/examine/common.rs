@@ -76,10 +76,14 @@ impl Examination {
         let units = gather::health::units(config);
         // Skip the health findings in Patroni mode if no health check is configured. The assessment
         // of whether a failover would work already reports this host's health in that case.
-        if config.follow.is_none() || config.probe.is_some() {
+        if config.follow.is_none() || !config.checks().is_empty() {
+            if gather::health::is_unresponsive(host, reports) {
+                health::report_unresponsive(findings);
+            }
             let is_harmless = self.stops.is_empty();
-            let facts = gather::health::gather(config, host, reports, self.user, is_harmless)?;
-            health::evaluate(&facts, findings);
+            for facts in gather::health::gather(config, host, reports, self.user, is_harmless)? {
+                health::evaluate(&facts, findings);
+            }
             health::evaluate_keepalived_stops(&self.stops, findings);
         }
         for (name, unit) in units {

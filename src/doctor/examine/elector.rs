@@ -80,8 +80,20 @@ pub(in crate::doctor) fn run(
     let retried = (is_unread || may_be_manual).then(|| examination.verdicts(short_timeout));
 
     examination.evaluate_local(&common, &reports, &mut findings)?;
-    if config.lacks_health_check() {
+    let unchecked = Vec::from_iter(
+        config
+            .groups
+            .iter()
+            .filter(|group| config.lacks_health_check(group)),
+    );
+    if !unchecked.is_empty() && unchecked.len() == config.groups.len() {
         health::warn_of_missing_check(config.wording(), &mut findings);
+    } else {
+        for group in unchecked {
+            let mut of_group = Findings::of(Some(group.name()));
+            health::warn_of_missing_check(config.wording(), &mut of_group);
+            findings.append(of_group);
+        }
     }
     host::evaluate(&facts.host, &mut findings);
     if config.address_options.is_witness {

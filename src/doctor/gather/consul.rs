@@ -54,7 +54,7 @@ pub(super) async fn gather(
         // The maintenance-mode query has its own long timeout. If Consul is already known to be
         // unreachable, reuse that error instead of waiting again.
         Some(Err(failure)) if is_unreachable => Err(failure.clone()),
-        Some(_) | None => read_maintenance(config.common_check(), client).await,
+        Some(_) | None => read_maintenance(&config.check_ids(), client).await,
     };
     let timeout = timeout::of_requests(has_leader(&endpoints));
     let groups = config.groups.iter();

@@ -1,19 +1,23 @@
 //! Applier: runs the health check once, as the daemon would, and reads the health state that a
 //! running daemon reports.
 
+use std::collections::{BTreeMap, HashMap};
 use std::panic::resume_unwind;
 use std::{io, thread};
 
 use nix::unistd::Uid;
 use tokio::runtime::Builder;
 
-use crate::config::{Config, Probe, ProbeTarget};
+use crate::config::{Config, Group, HealthTls, Probe, ProbeTarget};
 use crate::doctor::health::HealthFacts;
 use crate::doctor::host;
 use crate::health::{ProbeResult, is_of_check, script, try_once, wrapper};
 use crate::process::privileges::{self, FileRights};
 use crate::status::GroupReport;
 use crate::system::unit::{Unit, has_systemd};
+
+/// The maximum number of health checks that run at the same time.
+const CHECKS_AT_ONCE: usize = 16;
 
 /// Returns the lines in the health command's scripts that would stop keepalived.
 ///
@@ -23,11 +27,22 @@ pub(in crate::doctor) fn stops_of_keepalived(
     config: &Config,
     user: Option<(u32, u32)>,
 ) -> io::Result<Vec<String>> {
-    let mut parts = config.probe.iter().flat_map(|probe| probe.what.parts());
-    let Some(ProbeTarget::Command(command)) = parts.find(|part| part.has_command()) else {
+    let commands = Vec::from_iter(config.checks().into_iter().filter_map(|check| {
+        let ProbeTarget::Command(command) = check else {
+            return None;
+        };
+        Some(command)
+    }));
+    if commands.is_empty() {
         return Ok(Vec::new());
+    }
+    let read = || {
+        Vec::from_iter(
+            commands
+                .iter()
+                .flat_map(|command| script::stops_of_keepalived(command)),
+        )
     };
-    let read = || script::stops_of_keepalived(command);
     match user.filter(|_| Uid::effective().is_root()) {
         Some((user, group)) => FileRights {
             user,
@@ -44,7 +59,7 @@ pub(in crate::doctor) fn stops_of_keepalived(
 /// monitors. A wrapper around one service that this host uses is omitted, because the check then
 /// follows that service.
 pub(in crate::doctor) fn units(config: &Config) -> Vec<(&str, Unit)> {
-    let parts = config.probe.iter().flat_map(|probe| probe.what.parts());
+    let parts = config.checks().into_iter();
     let units = parts.filter(|_| has_systemd()).filter_map(|part| {
         let ProbeTarget::Unit(name) = part else {
             return None;
@@ -58,9 +73,10 @@ pub(in crate::doctor) fn units(config: &Config) -> Vec<(&str, Unit)> {
     units.filter(|(_, unit)| !follows_service(unit)).collect()
 }
 
-/// Collects this host's health from the daemon's `reports`, and by running the health check once.
+/// Collects this host's health from the daemon's `reports`, and by running each distinct health check
+/// once. Returns the facts for each set of groups that have the same check.
 ///
-/// The check is run only if `is_harmless` is true. The caller passes false if the check's script
+/// The checks are run only if `is_harmless` is true. The caller passes false if a check's script
 /// could stop keepalived.
 pub(in crate::doctor) fn gather(
     config: &Config,
@@ -68,36 +84,85 @@ pub(in crate::doctor) fn gather(
     reports: &[&GroupReport],
     user: Option<(u32, u32)>,
     is_harmless: bool,
-) -> io::Result<HealthFacts> {
+) -> io::Result<Vec<HealthFacts>> {
     let runs = host.daemon().is_some();
-    // Skip groups in which this host is drained, because their reports show "drained" instead of
-    // the health state.
-    let report = reports.iter().find(|report| runs && !report.drained);
-    let probe = config.probe.as_ref().filter(|_| is_harmless);
-    let tried =
-        probe.map(|probe| on_own_thread(|| try_as_daemon(config, probe, host.daemon(), user)));
-    Ok(HealthFacts {
-        probe: tried.transpose()?,
-        is_daemons_user: host.is_daemons_user,
-        runs,
-        // A daemon is running but sent no status report. Call it unresponsive only if we are root,
-        // since other users may just lack permission to query it.
-        is_unresponsive: runs && reports.is_empty() && Uid::effective().is_root(),
-        is_about_check: report.is_some_and(|report| is_of_check(&report.health)),
-        daemon: report.and_then(|report| Some((report.healthy?, report.health.clone()))),
-    })
+    let by_group = BTreeMap::from_iter(
+        reports
+            .iter()
+            .map(|report| (report.group.as_str(), *report)),
+    );
+    let sets = groups_by_check(config);
+    let try_check = |groups: &Vec<&Group>| {
+        let group = groups.first().filter(|_| is_harmless)?;
+        Some(try_as_daemon(
+            group.probe.as_ref()?,
+            &group.health_tls,
+            host.daemon(),
+            user,
+        ))
+    };
+    let tried = sets
+        .chunks(CHECKS_AT_ONCE)
+        .flat_map(|sets| on_own_threads(sets, &try_check));
+    let facts = sets.iter().zip(tried).map(|(groups, tried)| {
+        // Skip groups in which this host is drained, because their reports show "drained" instead of
+        // the health state.
+        let mut own = groups.iter().filter_map(|group| by_group.get(group.name()));
+        let report = own.find(|report| runs && !report.drained);
+        Ok(HealthFacts {
+            group: match groups[..] {
+                [only] if config.groups.len() > 1 => Some(only.name().to_owned()),
+                _ => None,
+            },
+            probe: tried.transpose()?,
+            is_daemons_user: host.is_daemons_user,
+            runs,
+            is_about_check: report.is_some_and(|report| is_of_check(&report.health)),
+            daemon: report.and_then(|report| Some((report.healthy?, report.health.clone()))),
+        })
+    });
+    facts.collect()
 }
 
-/// Runs `work` on a new thread, so that any privileges it drops remain available to the calling
-/// thread for examining other daemons.
-fn on_own_thread<T: Send>(work: impl Fn() -> T + Sync) -> T {
-    thread::scope(
-        |scope| match thread::Builder::new().spawn_scoped(scope, &work) {
+/// Returns whether a daemon runs, but has sent none of its `reports`. Only root can tell, because
+/// other users may just lack the permission to query the daemon.
+pub(in crate::doctor) fn is_unresponsive(host: &host::HostFacts, reports: &[&GroupReport]) -> bool {
+    host.daemon().is_some() && reports.is_empty() && Uid::effective().is_root()
+}
+
+/// Divides the groups that this host may lead into sets that have the same local health check.
+fn groups_by_check(config: &Config) -> Vec<Vec<&Group>> {
+    let (mut sets, mut positions) = (Vec::<Vec<&Group>>::new(), HashMap::new());
+    for group in config.groups.iter().filter(|group| !group.is_witness) {
+        let at = *positions
+            .entry((&group.probe, &group.health_tls))
+            .or_insert(sets.len());
+        match sets.get_mut(at) {
+            Some(set) => set.push(group),
+            None => sets.push(vec![group]),
+        }
+    }
+    sets
+}
+
+/// Runs `work` for each item on a new thread, so that any privileges it drops remain available to
+/// the calling thread for examining other daemons.
+fn on_own_threads<I: Sync, T: Send>(items: &[I], work: &(impl Fn(&I) -> T + Sync)) -> Vec<T> {
+    thread::scope(|scope| {
+        let start = |item| {
+            (
+                item,
+                thread::Builder::new().spawn_scoped(scope, move || work(item)),
+            )
+        };
+        let threads = Vec::from_iter(items.iter().map(start));
+        let results = threads.into_iter().map(|(item, thread)| match thread {
             Ok(thread) => thread.join().unwrap_or_else(|panic| resume_unwind(panic)),
             // If no thread can be spawned, run inline. The findings will report the process limit.
-            Err(_) => work(),
-        },
-    )
+            Err(_) => work(item),
+        });
+        results.collect()
+    })
 }
 
 /// Runs the health check under the same conditions as the process with the ID `daemon`.
@@ -105,8 +170,8 @@ fn on_own_thread<T: Send>(work: impl Fn() -> T + Sync) -> T {
 /// This normally drops the calling thread's capabilities, unless they are needed to switch to the
 /// daemon's user. It may also move the thread into the daemon's mount namespace.
 fn try_as_daemon(
-    config: &Config,
     probe: &Probe,
+    tls: &HealthTls,
     daemon: Option<u32>,
     user: Option<(u32, u32)>,
 ) -> io::Result<(Probe, ProbeResult)> {
@@ -132,7 +197,7 @@ fn try_as_daemon(
     if !keeps && other_user.is_none() {
         privileges::drop_thread_capabilities();
     }
-    let tried = runtime.block_on(try_once(probe, config.health_tls.clone(), other_user));
+    let tried = runtime.block_on(try_once(probe, tls.clone(), other_user));
     runtime.shutdown_background();
     Ok(tried)
 }

@@ -61,7 +61,7 @@ pub(in crate::doctor) fn gather(config: &Config, host: &host::HostFacts) -> Serv
         is_private: config.wording().is_private,
         exposed_files: exposed_files(config),
         never_restarts: known.is_some_and(|unit| unit.get("Restart") == "no"),
-        kills_hooks: config.hooks.has_any()
+        kills_hooks: config.has_hooks()
             && known.is_some_and(|unit| unit.get("KillMode") == "control-group"),
         ties: units.flat_map(Unit::ties).collect(),
         unit: unit.map(|unit| unit.map(|found| (found.get("Id").to_owned(), found.is_enabled()))),
@@ -71,8 +71,7 @@ pub(in crate::doctor) fn gather(config: &Config, host: &host::HostFacts) -> Serv
 
 /// Returns the world-readable config files of a site of `init`, if they may contain a password.
 fn exposed_files(config: &Config) -> Vec<String> {
-    let check = config.probe.as_ref().map(|probe| &probe.what);
-    let may_have_secret = config.hooks.has_any() || check.is_some_and(may_contain_secret);
+    let may_have_secret = config.has_hooks() || config.checks().into_iter().any(may_contain_secret);
     if !config.wording().is_private || !may_have_secret {
         return Vec::new();
     }

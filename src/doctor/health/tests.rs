@@ -19,7 +19,7 @@ fn facts(what: ProbeTarget, answer: Result<(), &str>, daemon: Option<bool>) -> H
         )),
         is_daemons_user: true,
         runs: daemon.is_some(),
-        is_unresponsive: false,
+        group: None,
         is_about_check: false,
         daemon: daemon.map(|healthy| (healthy, "what it says".to_owned())),
     }
@@ -99,12 +99,14 @@ fn daemon_health_is_unknown_when_daemon_provides_no_report() {
 
 #[test]
 fn unresponsive_daemon_is_reported_as_problem() {
-    let frozen = HealthFacts {
-        runs: true,
-        is_unresponsive: true,
-        ..facts(url(), Ok(()), None)
-    };
-    assert_alone(&bad(&frozen), Level::Problem, "daemon", "does not respond");
+    let mut findings = Findings::of(None);
+    report_unresponsive(&mut findings);
+    assert_alone(
+        &findings.done(),
+        Level::Problem,
+        "daemon",
+        "does not respond",
+    );
 }
 
 #[test]

@@ -68,12 +68,15 @@ pub(crate) fn groups(
 /// that the report lacks are copied from `other`.
 fn running(report: GroupReport, other: &Group, config: &Config) -> Group {
     let addresses = report.addresses.iter().map(|one| one.address);
+    let is_common =
+        (config.groups.iter()).all(|group| group.session.check_id == other.session.check_id);
     Group {
+        entry: None,
         unmanaged: addresses.collect(),
         trigger_key: report.group,
         trigger_value: report.value,
         session: Session {
-            check_id: config.common_check().map(str::to_owned),
+            check_id: other.session.check_id.clone().filter(|_| is_common),
             ..other.session.clone()
         },
         ..other.clone()

@@ -32,6 +32,10 @@ const UNDO_INSTRUCTIONS: &str = "
 /// Adds what only this machine can know to the failover assessment in `view`: the local etcd
 /// `problems`, and a warning if an operator has added a VIP here manually.
 pub(super) async fn amend(view: &mut GroupView, config: &Config, problems: &[EtcdProblem]) {
+    let group = config
+        .groups
+        .iter()
+        .find(|group| group.name() == view.group);
     let is_store_unreachable = view.lock == Lock::Unknown;
     let mut problems = problems.to_vec();
     problems.retain(|problem| view.verdict.agrees_with(problem, view.daemon.is_some()));
@@ -41,7 +45,7 @@ pub(super) async fn amend(view: &mut GroupView, config: &Config, problems: &[Etc
         let is_healthy = view.daemon.as_ref().is_none_or(passes_checks);
         view.verdict
             .add_manual_vip(&list(&manual_vips), view.leader.as_deref(), is_healthy);
-    } else if may_be_last(view, config)
+    } else if group.is_some_and(|group| may_be_last(view, group))
         && let Some(first) = view.verdict.reasons.first_mut()
         && first.postponed.is_none()
     {
@@ -64,7 +68,7 @@ pub(super) async fn amend(view: &mut GroupView, config: &Config, problems: &[Etc
     for host in view
         .hosts
         .iter_mut()
-        .filter(|_| config.address_options.is_witness)
+        .filter(|_| group.is_some_and(|group| group.is_witness))
     {
         host.role = HostRole::Witness;
     }
@@ -86,7 +90,7 @@ pub(super) async fn manual_vip_instructions(
     //
     // Probe the VIP ourselves, because a daemon that reaches no other machine cannot tell whether
     // the VIP is free.
-    if !(serves || may_be_last(view, config) && is_unanswered(&group.vips).await) {
+    if !(serves || may_be_last(view, group) && is_unanswered(&group.vips).await) {
         return None;
     }
     // Drop the warning that this host may be cut off from the network. The instructions for adding
@@ -97,7 +101,7 @@ pub(super) async fn manual_vip_instructions(
     let mut commands = manual::commands(group, config.address_options.is_source)
         .await
         .ok()?;
-    let hooks = &config.hooks;
+    let hooks = &group.hooks;
     let of_leader = hooks.on_leader.iter().chain(&hooks.on_address);
     commands
         .add
@@ -119,7 +123,7 @@ pub(super) async fn manual_vip_instructions(
 
 /// Returns whether this host may be the last one able to serve the VIP: it is healthy, the store is
 /// unreachable, and no other host is known to have the VIP.
-fn may_be_last(view: &GroupView, config: &Config) -> bool {
+fn may_be_last(view: &GroupView, group: &Group) -> bool {
     let is_idle_and_fit = view.daemon.as_ref().is_some_and(|daemon| {
         daemon.role != Role::Leader
             && daemon.dead_link().is_none()
@@ -129,10 +133,7 @@ fn may_be_last(view: &GroupView, config: &Config) -> bool {
                 .as_ref()
                 .is_some_and(|report| report.address_answers)
     });
-    is_idle_and_fit
-        && view.lock == Lock::Unknown
-        && !config.address_options.is_witness
-        && !may_be_keepalived(view)
+    is_idle_and_fit && view.lock == Lock::Unknown && !group.is_witness && !may_be_keepalived(view)
 }
 
 /// Returns whether the daemon's health checks pass. A drain is ignored, because it can be neither

@@ -56,8 +56,8 @@ struct StoreSource {
     patroni: Option<Patroni>,
     config: Config,
     active: ActiveGroups,
-    /// Whether the configuration is that of this host's daemon, and has no health check.
-    lacks_health_check: bool,
+    /// Whether the configuration is that of this host's daemon.
+    has_daemon: bool,
 }
 
 /// The output format for which the status is read.
@@ -109,7 +109,7 @@ impl<'a> StatusReader<'a> {
             patroni: Patroni::of(&config, client.clone()),
             inspector: Inspector::new(client),
             active: active_groups(&config, config_errors, has_daemon),
-            lacks_health_check: has_daemon && config.lacks_health_check(),
+            has_daemon,
             config,
         };
         Self::of(Source::Store(Box::new(store)), names)
@@ -300,7 +300,7 @@ impl StoreSource {
         });
         for (view, group) in views.iter_mut().zip(groups) {
             add_addresses(view, &group.unmanaged);
-            if self.lacks_health_check {
+            if self.has_daemon && self.config.lacks_health_check(group) {
                 view.remarks.push(HOST_LACKS_CHECK.to_owned());
             } else if view.lacks_health_check {
                 view.remarks.push(GROUP_LACKS_CHECK.to_owned());

@@ -26,7 +26,7 @@ impl Snapshot {
         if !leads && !self.status.candidate {
             return;
         }
-        for (hook, program) in &checks.hooks {
+        for (hook, program) in checks.hooks.get(&self.about.group).into_iter().flatten() {
             let mut last_run = lock(&self.about.hooks.unfinished).get(hook).cloned();
             // On a standby, stop reporting a failed hook once its command or program file has
             // changed, since the operator may have fixed it. A leader keeps reporting the failure,

@@ -23,6 +23,7 @@ use crate::status::leader::{Viewer, current_leader};
 use crate::status::mistakes::{IF_SAME_NAME, IF_WITHHELD, list, withheld};
 use crate::status::reported::Statement;
 use crate::status::verdict::State::{AtRisk, Down};
+use crate::status::verdict::drift::Settings;
 use crate::status::verdict::network::NetworkReport;
 use crate::status::verdict::servers::is_refused;
 use crate::status::verdict::store::{LAST_ERROR, keep_running};
@@ -239,7 +240,12 @@ impl Snapshot {
                     .to_owned(),
             );
         }
-        let network = checks.network.as_ref().map(|all| {
+        // A host that only supports the group's leader does not check the group's network.
+        let is_witness = checks
+            .settings
+            .get(&report.group)
+            .is_some_and(Settings::is_of_witness);
+        let network = checks.network.as_ref().filter(|_| !is_witness).map(|all| {
             all.get(&report.group)
                 .cloned()
                 .unwrap_or_else(NetworkReport::pending)

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::time::Duration;
 
+use ring::digest::{SHA256, digest};
 use serde::{Deserialize, Serialize};
 use vip_store::text::shell_word;
 
@@ -12,7 +13,9 @@ use super::kind::Kind;
 use super::value::Reason;
 use super::value::State::{AtRisk, Ready};
 use crate::config::duration::Go;
-use crate::config::{Config, DirectoryWarning, Group, Origin, Problems, VipDependency};
+use crate::config::{
+    Config, DirectoryWarning, Group, Origin, Problems, SharedValues, VipDependency,
+};
 
 const CHECK_ID: &str = "check-id";
 
@@ -31,21 +34,50 @@ pub(crate) struct Settings {
     sets_lock_delay: bool,
     /// The names of the health check options that are set on the host. `None` on a witness.
     checks: Option<BTreeSet<String>>,
+    /// The top-level settings of the host's shared file. Only the file's first group has them.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    file: Option<Digests>,
+    /// The settings of the group's entry in the host's shared file.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    entry: Option<Digests>,
+}
+
+/// A digest of each [value in a shared file](SharedValues), by the setting's name. Hosts of different
+/// versions compare these, so a valid value's digest must not change.
+type Digests = BTreeMap<String, u32>;
+
+fn digests(values: &SharedValues) -> Digests {
+    let shorten = |value: &String| {
+        let whole = digest(&SHA256, value.as_bytes());
+        u32::from_be_bytes(whole.as_ref().first_chunk().copied().unwrap_or_default())
+    };
+    values
+        .iter()
+        .map(|(name, value)| ((*name).to_owned(), shorten(value)))
+        .collect()
 }
 
 impl Settings {
-    pub(crate) fn of(config: &Config, group: &Group) -> Self {
+    pub(crate) fn of(group: &Group) -> Self {
         let session = &group.session;
-        let probes = config.probe.iter().flat_map(|probe| probe.what.parts());
-        let checks = probes
+        let shared = group.shared_values.as_deref();
+        let checks = group
+            .checks()
             .map(|part| part.option())
             .chain(session.check_id.as_ref().map(|_| CHECK_ID));
         Self {
             lock_delay_ms: session.shown_lock_delay().as_millis().try_into().ok(),
             sets_lock_delay: session.chose_lock_delay,
-            checks: (!config.address_options.is_witness)
-                .then(|| checks.map(str::to_owned).collect()),
+            checks: (!group.is_witness).then(|| checks.map(str::to_owned).collect()),
+            file: shared
+                .and_then(|shared| shared.top_level.as_ref())
+                .map(digests),
+            entry: shared.and_then(|shared| shared.entry.as_ref()).map(digests),
         }
+    }
+
+    pub(crate) const fn is_of_witness(&self) -> bool {
+        self.checks.is_none()
     }
 
     pub(crate) fn has_check(&self) -> bool {
@@ -77,7 +109,45 @@ pub(crate) fn compare(leader: &str, hosts: &BTreeMap<&str, &Settings>) -> Vec<Re
             )
         })
     });
-    lock_delays(hosts).into_iter().chain(lacks).collect()
+    let files = [
+        other_files(hosts, "", |settings| settings.file.as_ref()),
+        other_files(hosts, " of this group", |settings| settings.entry.as_ref()),
+    ];
+    lock_delays(hosts)
+        .into_iter()
+        .chain(lacks)
+        .chain(files.into_iter().flatten())
+        .collect()
+}
+
+/// Returns a note if one `part` of the shared file differs between the hosts that publish it.
+/// `suffix` follows the names of the settings in the note.
+fn other_files(
+    hosts: &BTreeMap<&str, &Settings>,
+    suffix: &str,
+    part: fn(&Settings) -> Option<&Digests>,
+) -> Option<Reason> {
+    let mut versions = BTreeMap::<_, Vec<_>>::new();
+    for (host, settings) in hosts {
+        if let Some(digests) = part(settings) {
+            versions.entry(digests).or_default().push(*host);
+        }
+    }
+    let (first, _) = versions.first_key_value().filter(|_| versions.len() > 1)?;
+    let mut names = BTreeSet::from_iter(versions.keys().flat_map(|digests| digests.keys()));
+    names.retain(|name| {
+        versions
+            .keys()
+            .any(|digests| digests.get(*name) != first.get(*name))
+    });
+    let names = Vec::from_iter(names.into_iter().map(String::as_str)).join(", ");
+    let mut sides = Vec::from_iter(versions.values().map(|hosts| hosts.join(", ")));
+    sides.sort();
+    Some(Ready.because(
+        Kind::OtherFile,
+        format!("the shared config file on {} differs from that on {} in {names}{suffix}", sides.remove(0), sides.join(" and on ")),
+        "copy the correct file to all hosts and reload; put intended differences into the directory local/",
+    ))
 }
 
 fn lock_delays(hosts: &BTreeMap<&str, &Settings>) -> Option<Reason> {

@@ -69,6 +69,7 @@ kinds! {
     NotChecked => code("not-checked"),
     OneEndpoint => code("one-endpoint").waits(),
     OtherAddress => code("other-address"),
+    OtherFile => code("other-file"),
     OtherLockDelay => code("other-lock-delay"),
     PatroniPaused => code("patroni-paused"),
     PatroniPort => code("patroni-port"),

@@ -339,7 +339,12 @@ pub(crate) fn check_line(all: &[(String, Verdict)]) -> (String, u8) {
     if let Some(manual) = others.find_map(|(_, verdict)| verdict.find(Kind::ByHand)) {
         what += &format!("; also, {manual}");
     }
-    let shown = [Kind::LacksCheck, Kind::CheckWarns, Kind::UnreadFile];
+    let shown = [
+        Kind::LacksCheck,
+        Kind::OtherFile,
+        Kind::CheckWarns,
+        Kind::UnreadFile,
+    ];
     let note = all.iter().find_map(|(group, verdict)| {
         let note = &verdict.notes.iter().find(|note| note.is_any(&shown))?.what;
         Some(match all.len() {

@@ -425,7 +425,7 @@ fn many() -> Vec<(&'static str, Host)> {
         let text = format!("{MANAGED}vip-elector: {{addresses: {addresses}}}\n");
         Host::minimal(&text).argument("--manage-vip")
     };
-    let (a, b) = (("a.yml", "trigger-key: a\n"), ("b.yml", "trigger-key: b\n"));
+    let a = ("a.yml", "trigger-key: a\n");
     vec![
         (
             "directory_missing",
@@ -469,18 +469,6 @@ fn many() -> Vec<(&'static str, Host)> {
                 ],
             ),
         ),
-        ("several_checks_to_watch", {
-            let text =
-                |key: &str| format!("trigger-key: {key}\nvip-elector: {{check-id: {key}}}\n");
-            in_directory(
-                "--check-mode=watch",
-                &[("a.yml", &text("a")), ("b.yml", &text("b"))],
-            )
-        }),
-        ("one_group_without_a_check_to_watch", {
-            let text = "trigger-key: a\nvip-elector: {check-id: a}\n";
-            in_directory("--check-mode=watch", &[("a.yml", text), b])
-        }),
         ("addresses_mapping", more("{ip: 192.168.0.1}")),
         ("addresses_list_of_lists", more("[[192.168.0.1], null]")),
         (

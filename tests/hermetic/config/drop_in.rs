@@ -177,7 +177,7 @@ fn quoted_and_unquoted_scalars_are_equivalent() {
     assert_eq!(config.groups[0].trigger_value, "007");
     let text = format!("{text}consul-token: &token 1e3\nvip-elector: {{on-leader: *token}}\n");
     let config = Host::minimal(&text).argument("--manage-vip").good();
-    assert_eq!(config.hooks.on_leader.as_deref(), Some("1e3"));
+    assert_eq!(config.groups[0].hooks.on_leader.as_deref(), Some("1e3"));
 }
 
 /// vip-manager would convert the unquoted value, so it would never match the leader's name and the

@@ -69,14 +69,14 @@ fn file_options_apply_per_group_and_flags_apply_to_all() {
     assert_eq!(a.preempt_after, Some(Duration::from_secs(1)));
     assert_eq!(b.preempt_after, None);
     assert_eq!(b.session.check_id.as_deref(), Some("db"));
-    assert_eq!(config.common_check(), None);
+    assert_eq!(config.check_ids().len(), 2);
     insta::assert_snapshot!(config.describe());
 
     let config = host.argument("--ttl=30s").argument("--check-id=all").good();
     for group in &config.groups {
         assert_eq!(group.session.ttl, Duration::from_secs(30));
     }
-    assert_eq!(config.common_check(), Some("all"));
+    assert_eq!(config.check_ids(), ["all"].into());
 }
 
 #[test]

@@ -33,7 +33,7 @@ fn error_for_unquoted_exclamation_mark_shows_how_to_quote_the_command() {
         let config = own(&spelling.replace("COMMAND", &program)).good();
         assert_eq!(warnings(&config), "");
         assert_eq!(
-            config.probe.unwrap().what,
+            config.groups[0].probe.as_ref().unwrap().what,
             ProbeTarget::Command(command.to_owned())
         );
     }

@@ -225,16 +225,19 @@ fn usable(config: &Config) -> Result<(), String> {
         on_standby,
         on_fault,
         ..
-    } = &config.hooks;
-    let probe = config.probe.as_ref().and_then(|probe| match &probe.what {
-        ProbeTarget::Command(command) => Some(command),
-        ProbeTarget::Url(_)
-        | ProbeTarget::Unit(_)
-        | ProbeTarget::Port(_)
-        | ProbeTarget::LocalPort(_)
-        | ProbeTarget::Interface(_)
-        | ProbeTarget::All(_) => None,
-    });
+    } = &*config.groups[0].hooks;
+    let probe = config.groups[0]
+        .probe
+        .as_ref()
+        .and_then(|probe| match &probe.what {
+            ProbeTarget::Command(command) => Some(command),
+            ProbeTarget::Url(_)
+            | ProbeTarget::Unit(_)
+            | ProbeTarget::Port(_)
+            | ProbeTarget::LocalPort(_)
+            | ProbeTarget::Interface(_)
+            | ProbeTarget::All(_) => None,
+        });
     let commands = [on_leader, on_standby, on_fault]
         .into_iter()
         .flatten()

@@ -20,7 +20,7 @@ fn machine_file_supplies_host_name_ip_and_interface() {
     assert_eq!(config.groups[0].trigger_value, "lb1");
     assert_eq!(config.groups[0].vips[0].interface, "bond1");
     assert_eq!(config.peers.unwrap().listen.to_string(), "10.1.2.3:8549");
-    assert!(config.probe.is_some());
+    assert!(config.groups[0].probe.is_some());
 }
 
 #[test]
@@ -80,7 +80,7 @@ fn witness_ignores_checks_and_hooks_and_needs_no_interface() {
     let config = host(&SHARED.replace("10.1.9.9", "10.8.9.9"))
         .file("/etc/v/etcd/machine.yml", MACHINE.replace("false", "true"))
         .good();
-    assert!(config.address_options.is_witness && config.probe.is_none());
+    assert!(config.address_options.is_witness && config.groups[0].probe.is_none());
     assert!(
         !config.describe().contains("on-leader"),
         "{}",

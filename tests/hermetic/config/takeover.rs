@@ -17,7 +17,7 @@ fn milliseconds(milliseconds: u64) -> Duration {
 #[test]
 fn health_peer_and_priority_options_have_expected_defaults() {
     let config = Host::minimal("").good();
-    assert_eq!(config.probe, None);
+    assert_eq!(config.groups[0].probe, None);
     assert_eq!(config.check_mode, CheckMode::Session);
     assert_eq!(config.groups[0].liveness_ttl, Some(seconds(3)));
     let listen = "0.0.0.0:8547".parse().unwrap();
@@ -44,7 +44,7 @@ fn health_peer_and_priority_options_are_read_from_file() {
         rise: 100,
         only_prefers: false,
     };
-    assert_eq!(config.probe, Some(expected));
+    assert_eq!(config.groups[0].probe, Some(expected.into()));
     assert_eq!(config.check_mode, CheckMode::Watch);
     assert_eq!(config.groups[0].liveness_ttl, Some(seconds(1)));
     let listen = "[::]:8547".parse().unwrap();
@@ -83,7 +83,7 @@ fn command_line_flags_override_failover_settings_in_config_file() {
         rise: 1,
         only_prefers: false,
     };
-    assert_eq!(config.probe, Some(expected));
+    assert_eq!(config.groups[0].probe, Some(expected.into()));
     assert_eq!(config.check_mode, CheckMode::Session);
     assert_eq!(config.groups[0].liveness_ttl, None);
     let listen = "10.0.0.1:9".parse().unwrap();
@@ -113,7 +113,7 @@ fn options_of_disabled_features_cause_warnings() {
         .argument("--peer-interval=1s")
         .argument("--preempt-delay=1s")
         .good();
-    assert_eq!(config.probe, None);
+    assert_eq!(config.groups[0].probe, None);
     insta::assert_snapshot!(warnings(&config));
 }
 

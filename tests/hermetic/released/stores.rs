@@ -210,6 +210,7 @@ pub(super) fn binding(
         liveness_ttl: Some(Duration::from_secs(3)),
         machine: writer.machine,
         witness: writer.witness,
+        shares_heartbeats: true,
     };
     let published = Published {
         addresses: writer.addresses,

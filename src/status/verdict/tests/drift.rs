@@ -51,3 +51,16 @@ fn health_check_missing_on_one_host_is_reported_without_raising_an_alert() {
         assert_eq!((quiet.state, quiet.notes), (Ready, Vec::new()));
     }
 }
+
+#[test]
+fn differing_shared_files_are_noted_with_hosts_and_options() {
+    let file = |port: u32| json!({"file": {"ip": 1, "health-port": port}, "entry": {"ip": 2}});
+    let with_hook = json!({"file": {"ip": 1, "health-port": 80, "on-leader": 0}});
+    let verdict = with([file(53), with_hook, file(53)]);
+    let notes = Vec::from_iter(verdict.notes.iter().map(|note| note.what.as_str()));
+    let expected =
+        "the shared config file on a, c differs from that on b in health-port, on-leader";
+    assert_eq!((verdict.state, notes), (Ready, vec![expected]));
+    // Version 0.9 publishes no values.
+    assert_eq!(with([file(53), json!({}), file(53)]).notes, []);
+}

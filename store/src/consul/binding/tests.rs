@@ -257,5 +257,6 @@ fn settings() -> BindingSettings {
         liveness_ttl: None,
         machine: None,
         witness: false,
+        shares_heartbeats: true,
     }
 }
