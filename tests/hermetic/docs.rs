@@ -238,13 +238,12 @@ fn documented_cargo_lab_commands_exist() {
 
 /// The manual's sections that may refer to the plain `vip-elector.service`. All other sections must
 /// use a template instance, such as `vip-elector@NAME`.
-const WITH_THE_PLAIN_UNIT: [&str; 7] = [
+const WITH_THE_PLAIN_UNIT: [&str; 6] = [
     "1. Swap the program",
     "2. Run beside vip-manager",
     "3. Drop vip-manager",
     "The package's unit",
     "With vip-elector alone",
-    "Groups spread over the hosts",
     "Many groups",
 ];
 

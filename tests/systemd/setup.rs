@@ -181,7 +181,7 @@ fn whole_life(hosts: &mut Hosts) -> Outcome {
     hosts.run("lb2", "echo '  health-fall: 4' >>/etc/vip-elector/vip.yml")?;
     hosts.follow("Renew the certificates")?;
     assert_ne!(hosts.run("lb2", served)?, old.0);
-    hosts.follow("Add a VIP")?;
+    hosts.follow("A group with other privileges")?;
     assert_eq!(hosts.run("lb2", processes)?, old.1);
     hosts.run("lb2", "grep health-fall /etc/vip-elector/vip.yml")?;
 

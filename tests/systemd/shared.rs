@@ -22,6 +22,11 @@ pub(crate) fn trials() -> Vec<Trial> {
             page,
         ),
         of(
+            "shared::group_runs_in_its_own_unit_and_moves_into_an_entry",
+            Part::Etcd,
+            own_unit,
+        ),
+        of(
             "shared::stale_file_does_not_restore_vip_now_used_by_other_server",
             Part::Etcd34,
             old_files,
@@ -46,6 +51,27 @@ fn page(hosts: &mut Hosts) -> Outcome {
     hosts.run("client", "mv ca first")?;
     hosts.follow("Change a setting")?;
     hosts.follow("Add a VIP")?;
+    hosts.shows(
+        "lb1",
+        "vip-elector switchover lb1 api || true; ip -brief address",
+        "...227.201/32...",
+    )?;
+    hosts.follow("Change a VIP")?;
+    assert_eq!([holders(hosts, 201)?, holders(hosts, 202)?], [0, 1]);
+    hosts.follow("Remove a VIP")?;
+    is_ready(hosts)?;
+    for name in NAMES {
+        hosts.shows(name, "ip -brief address | grep -c 227.202 || true", "0")?;
+    }
+    assert_eq!(measure::tenures(&addresses.events()?, VIP).len(), 1);
+    Ok(())
+}
+
+fn own_unit(hosts: &mut Hosts) -> Outcome {
+    hosts.follow("Three machines")?;
+    lead(hosts, "lb1")?;
+    let addresses = watch(hosts)?;
+    hosts.follow("A group with other privileges")?;
     // `doctor` runs each health command in its daemon's sandbox. Entering the first sandbox must
     // not keep it from reaching the second daemon.
     let add = "cd /etc/vip-elector; mkdir -p local; for name in api vip; do
@@ -62,13 +88,6 @@ fn page(hosts: &mut Hosts) -> Outcome {
     let mend = "sed -i 's/listen: 8548/listen: 8550/' /etc/vip-elector/api.yml; systemctl reload 'vip-elector@*'";
     hosts.run("arb", mend)?;
     hosts.shows("arb", unserved, "0")?;
-    hosts.shows(
-        "lb1",
-        "vip-elector switchover lb1 --daemon=vip/api || true; ip -brief address",
-        "...227.201/32...",
-    )?;
-    hosts.follow("Change a VIP")?;
-    assert_eq!([holders(hosts, 201)?, holders(hosts, 202)?], [0, 1]);
 
     // A copy of a group's config file is refused, whereas a renamed file still defines the same
     // group.
@@ -89,9 +108,14 @@ fn page(hosts: &mut Hosts) -> Outcome {
     );
     hosts.run("lb2", &rename("web", "api"))?;
 
-    hosts.follow("Remove a VIP")?;
+    hosts.shows(
+        "lb1",
+        "vip-elector switchover lb1 api || true; ip -brief address",
+        "...227.201/32...",
+    )?;
+    hosts.follow("Move a group into an entry")?;
     is_ready(hosts)?;
-    assert_eq!(holders(hosts, 202)?, 0);
+    assert_eq!(holders(hosts, 201)?, 1);
     assert_eq!(measure::tenures(&addresses.events()?, VIP).len(), 1);
     Ok(())
 }
