@@ -2,29 +2,23 @@
 
 mod active_config;
 mod addresses;
-pub(crate) mod certificates;
 pub(crate) mod checks;
 mod common;
-mod companion;
 mod control;
 mod descriptors;
 mod elector;
-mod enrol;
 mod follow;
+mod group_keys;
 mod group_runtime;
 mod groups;
 mod history;
 mod host_reasons;
 mod instance_lock;
 mod leftovers;
-mod links;
 mod moves;
-mod network_checks;
-mod own_files;
 mod ownership;
 mod peer_network;
 mod plan;
-mod port_probe;
 mod probes;
 mod reload;
 mod reload_addresses;
@@ -35,19 +29,17 @@ mod services;
 mod shutdown;
 mod stop;
 pub(crate) mod store;
-mod stray_vips;
 mod supervisor;
 mod threads;
-mod vip_records;
 
 use std::io;
 
 use nix::sys::signal::{SigSet, Signal as Number};
 use thiserror::Error;
 
+pub(crate) use self::checks::own_files::Reread;
 pub(crate) use self::descriptors::{OpenFiles, TooFewFiles};
 pub(crate) use self::instance_lock::claimed_by;
-pub(crate) use self::own_files::Reread;
 pub(crate) use self::plan::{fast_takeover_lease_params, lease_params, unfenced_lease_params};
 use self::services::Services;
 use self::store::AccessError;

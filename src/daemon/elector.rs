@@ -12,7 +12,7 @@ use vip_core::election::voters::MachineId;
 use vip_store::connection::Connection;
 
 use super::active_config::Newest;
-use super::certificates::Reach;
+use super::checks::certificates::Reach;
 use super::common::{HANDOVERS, ProcessContext};
 use super::descriptors::{self, OpenFiles};
 use super::groups::Groups;
@@ -23,7 +23,7 @@ use super::services::Services;
 use super::shutdown::{Shutdown, ShutdownAction};
 use super::store::{self, StoreConnection};
 use super::threads::{self, WorkerThreads};
-use super::{Error, checks, enrol, group_runtime, host_reasons, moves, setup, vip_records};
+use super::{Error, checks, group_keys, group_runtime, host_reasons, moves, setup};
 use crate::config::{Config, KernelLease};
 use crate::peers::own;
 use crate::status::socket::StatusSocket;
@@ -64,14 +64,13 @@ pub(super) async fn supervise(
     });
     let writing = services.tasks.spawn(Arc::clone(&history).run());
     let ((reach_tx, reach), admin) = (watch::channel(Reach::of(&config)), store.admin());
-    store.spawn(checks::of_store(
+    store.spawn(checks::store::run(
         services.registry.clone(),
         move || Some(admin.clone()),
         reach,
         false,
     ));
-    let reporting = (!config.is_large()).then(|| store.admin());
-    services.start_checks(reporting, common.healths.clone());
+    services.start_checks(!config.is_large(), common.healths.clone());
     services.open_control().await;
 
     common.expect_groups(&config);
@@ -192,20 +191,13 @@ fn start_store_tasks(services: &mut Services, common: &ProcessContext) {
     let (store, is_large) = (&common.store, common.config.is_large());
     if is_large {
         tasks.spawn(threads::trim_heap());
-    } else {
-        // Record each group's hosts in the store, so that a host that is switched off can be
-        // reported as missing. A process with more than 100 groups skips this, because it would
-        // double the number of keys that every host reads.
-        tasks.spawn(enrol::run(board.clone(), store.admin()));
     }
-    if common.config.manage_vip {
-        tasks.spawn(vip_records::run(
-            board.clone(),
-            store.admin(),
-            is_large,
-            active.subscribe(),
-        ));
-    }
+    tasks.spawn(group_keys::run(
+        board.clone(),
+        store.admin(),
+        active.subscribe(),
+        is_large,
+    ));
     tasks.spawn(store.clone().follow_credentials());
     tasks.spawn(moves::run(board.clone(), store.admin(), active.subscribe()));
     tasks.spawn(host_reasons::run(board.host_reasons(), store.admin()));

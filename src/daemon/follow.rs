@@ -17,7 +17,7 @@ use vip_core::follow::{Abilities, Machine};
 
 use self::takeover::Takeover;
 use super::addresses::GroupAddresses;
-use super::certificates::Reach;
+use super::checks::certificates::Reach;
 use super::ownership::Ownership;
 use super::services::Services;
 use super::shutdown::Shutdown;
@@ -221,13 +221,13 @@ impl ClusterWatch {
     fn start_checks(&self, services: &mut Services, config: &Config) -> watch::Sender<Reach> {
         let (reach_tx, reach) = watch::channel(Reach::of(config));
         let (registry, sources) = (&services.registry, self.source_tx.subscribe());
-        let patroni = checks::of_patroni(registry.clone(), sources.clone(), self.cluster.clone());
+        let patroni = checks::patroni::run(registry.clone(), sources.clone(), self.cluster.clone());
         let store = move || sources.borrow().store().cloned();
         services
             .tasks
-            .spawn(checks::of_store(registry.clone(), store, reach, true));
+            .spawn(checks::store::run(registry.clone(), store, reach, true));
         services.tasks.spawn(patroni);
-        services.start_checks(None, health::GroupHealths::default());
+        services.start_checks(false, health::GroupHealths::default());
         reach_tx
     }
 }

@@ -22,7 +22,7 @@ use vip_core::election::time::Timestamp;
 use vip_netlink::Netlink;
 use vip_store::connection::Connection;
 
-use super::network_checks::NetworkChecks;
+use super::checks::network::NetworkChecks;
 use super::store::StoreConnection;
 use crate::config::{Config, Group, Vip};
 use crate::peers::contact::{self, OwnAddress, same_network};

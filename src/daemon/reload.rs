@@ -16,8 +16,8 @@ use vip_base::calendar::rfc3339;
 use vip_base::error_chain::Chain;
 
 use super::active_config::ActiveConfig;
+use super::checks::own_files::{OwnFiles, Reread};
 use super::descriptors::OpenFiles;
-use super::own_files::{OwnFiles, Reread};
 use super::store::AccessError;
 use super::{reload_addresses, reload_entries, reload_guard};
 use crate::config::Config;

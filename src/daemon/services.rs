@@ -12,13 +12,13 @@ use vip_base::clock::BootClock;
 use vip_base::runtime_thread::RuntimeThread;
 
 use super::active_config::ActiveConfig;
+use super::checks::own_files::Reread;
 use super::control::ControlSocket;
 use super::instance_lock::HostLocks;
-use super::own_files::Reread;
 use super::reload::{ReloadRequest, Reloading};
 use super::reservations::AddressReservations;
 use super::shutdown::Shutdown;
-use super::store::{AccessError, AdminClient};
+use super::store::AccessError;
 use super::{Error, checks, leftovers, setup, unblock_hangup};
 use crate::config::{Config, KernelLease};
 use crate::health::GroupHealths;
@@ -135,17 +135,17 @@ impl Services {
         leftovers::start(&mut self.tasks, self.kernel.as_ref(), locks, reservations);
     }
 
-    /// Starts the periodic checks of the hooks and of this host. If `reporting` is given, this
-    /// host's reports are written to that store.
-    pub(super) fn start_checks(&mut self, reporting: Option<AdminClient>, polled: GroupHealths) {
+    /// Starts the periodic checks of the hooks and of this host. `has_reports` is whether the
+    /// hosts share their findings through the store.
+    pub(super) fn start_checks(&mut self, has_reports: bool, polled: GroupHealths) {
         let (registry, active) = (&self.registry, &self.active);
         self.tasks
             .spawn(hooks::check(registry.clone(), active.subscribe()));
-        self.tasks.spawn(checks::of_host(
+        self.tasks.spawn(checks::host::run(
             registry.clone(),
             active.subscribe(),
             self.kernel.clone(),
-            reporting,
+            has_reports,
             polled,
         ));
     }

@@ -7,8 +7,8 @@ use tokio::runtime::Runtime;
 
 use super::common::Examination;
 use super::{group, store};
-use crate::daemon::certificates::Reach;
 use crate::daemon::checks;
+use crate::daemon::checks::certificates::Reach;
 use crate::daemon::store::AdminClient;
 use crate::doctor::report::{Findings, Subject};
 use crate::doctor::{configuration, gather, health, host, machine, verdict};

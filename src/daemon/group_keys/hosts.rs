@@ -9,21 +9,19 @@ use tracing::debug;
 use vip_base::clock::tick;
 use vip_store::admin::Admin;
 
+use super::{CALL_TIMEOUT, INTERVAL};
 use crate::status::Role;
 use crate::status::registry::StatusRegistry;
-
-pub(super) const ENROL_INTERVAL: Duration = Duration::from_secs(1);
-pub(super) const CALL_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The pause after a failed write. The failure is logged only at debug level, because the election
 /// already reports store problems.
 const PAUSE: Duration = Duration::from_secs(10);
 
 /// Registers new hosts until the future is dropped.
-pub(super) async fn run(registry: StatusRegistry, store: impl Admin) {
+pub(super) async fn run(registry: &StatusRegistry, store: &impl Admin) {
     loop {
-        tick(ENROL_INTERVAL).await;
-        for (host, groups) in new_hosts(&registry) {
+        tick(INTERVAL).await;
+        for (host, groups) in new_hosts(registry) {
             let groups: Vec<&str> = groups.iter().map(String::as_str).collect();
             if let Err(error) = store.enrol(&groups, &host, CALL_TIMEOUT).await {
                 debug!(

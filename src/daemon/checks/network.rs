@@ -15,10 +15,10 @@ use vip_core::vip::leader_watch::Answerer;
 use vip_netlink::{Netlink, Tables};
 
 use self::firewall::Suspicion;
-use super::active_config::Newest;
-use super::checks::{LOCAL_CHECK_INTERVAL, first_group};
 use super::port_probe::REPLY_TIMEOUT;
+use super::{LOCAL_CHECK_INTERVAL, first_group};
 use crate::config::{Group, Vip};
+use crate::daemon::active_config::Newest;
 use crate::status::Role;
 use crate::status::registry::StatusRegistry;
 use crate::status::snapshot::Snapshot;
@@ -30,10 +30,10 @@ use crate::vip::reachability_monitor::ReachabilityMonitor;
 /// The maximum number of MAC addresses in a host's report.
 const MAX_MACS: usize = 12;
 
-pub(super) struct NetworkChecks {
-    pub(super) netlink: Arc<Netlink>,
-    pub(super) reach: Arc<Reach>,
-    pub(super) answers: Option<Arc<ReachabilityMonitor>>,
+pub(in crate::daemon) struct NetworkChecks {
+    pub(in crate::daemon) netlink: Arc<Netlink>,
+    pub(in crate::daemon) reach: Arc<Reach>,
+    pub(in crate::daemon) answers: Option<Arc<ReachabilityMonitor>>,
 }
 
 /// The network state of one group, as far as it is known without sending probes.
@@ -63,7 +63,7 @@ impl Known {
 
 impl NetworkChecks {
     /// Runs the network checks periodically, until the future is dropped.
-    pub(super) async fn run(self, registry: StatusRegistry, config: Newest) {
+    pub(in crate::daemon) async fn run(self, registry: StatusRegistry, config: Newest) {
         // Remember the interfaces on which another machine has ever replied. The kernel forgets
         // unresponsive neighbours, so a dead switch port would soon look like an empty network.
         let mut inhabited = BTreeSet::new();

@@ -13,9 +13,9 @@ use vip_core::sharing::OPERATIONS;
 use vip_store::admin::{Admin, Edit};
 use vip_store::entries::held_key;
 
-use super::active_config::Newest;
-use super::enrol::{CALL_TIMEOUT, ENROL_INTERVAL};
-use super::store::AdminClient;
+use super::{CALL_TIMEOUT, INTERVAL};
+use crate::daemon::active_config::Newest;
+use crate::daemon::store::AdminClient;
 use crate::status::registry::StatusRegistry;
 
 /// A VIP record to write: the group, the VIP, and whether the group serves that VIP.
@@ -28,16 +28,16 @@ type Record = (String, IpAddr, bool);
 /// each host reads. Such a process records only the groups whose VIPs have changed, unless
 /// `machine-file` is set.
 pub(super) async fn run(
-    registry: StatusRegistry,
-    store: AdminClient,
+    registry: &StatusRegistry,
+    store: &AdminClient,
     is_large: bool,
     config: Newest,
 ) {
     let (mut writer, mut has_warned) = (BatchWriter::default(), false);
     loop {
         let records_all = !is_large || config.borrow().has_machine_file;
-        let records = changes(&registry, records_all);
-        let failed = writer.write(&records, |batch| send(&store, batch)).await;
+        let records = changes(registry, records_all);
+        let failed = writer.write(&records, |batch| send(store, batch)).await;
         // Do not log an unreachable store here, because the election already reports that.
         if let Err(((group, address, _), error)) = failed
             && error.kind != FailureKind::Unavailable
@@ -52,7 +52,7 @@ pub(super) async fn run(
                 held_key(group, *address)
             );
         }
-        tick(ENROL_INTERVAL).await;
+        tick(INTERVAL).await;
     }
 }
 

@@ -11,7 +11,7 @@ use std::time::{Duration, UNIX_EPOCH};
 use tokio::task::spawn_blocking;
 use vip_base::clock::tick;
 
-use super::checks::{LOCAL_CHECK_INTERVAL, REMOTE_CHECK_INTERVAL};
+use super::{LOCAL_CHECK_INTERVAL, REMOTE_CHECK_INTERVAL};
 use crate::config::{Config, Problems, Texts, VipDependency};
 use crate::interfaces::has_permanent_copy;
 use crate::status::registry::StatusRegistry;
@@ -23,7 +23,7 @@ use crate::system::unit;
 pub(crate) type Reread =
     Arc<dyn Fn() -> Result<Config, Box<dyn Error + Send + Sync>> + Send + Sync>;
 
-pub(super) struct OwnFiles {
+pub(in crate::daemon) struct OwnFiles {
     registry: StatusRegistry,
     /// The time until the configuration files are next compared with the active settings. `None` if
     /// they never are, because with more than 100 groups that would take too long.
@@ -36,7 +36,7 @@ pub(super) struct OwnFiles {
 }
 
 impl OwnFiles {
-    pub(super) fn new(registry: StatusRegistry, active: &Config) -> Self {
+    pub(in crate::daemon) fn new(registry: StatusRegistry, active: &Config) -> Self {
         let files = Self {
             registry,
             pause: (!active.is_large()).then_some(Duration::ZERO),
@@ -47,7 +47,7 @@ impl OwnFiles {
         files
     }
 
-    pub(super) fn publish(&self, active: &Config) {
+    pub(in crate::daemon) fn publish(&self, active: &Config) {
         // Collect each group's settings for the report that this host writes to the store. With
         // more than 100 groups, `pause` is `None` and no report is written.
         let groups = active.groups.iter().filter(|_| self.pause.is_some());
@@ -58,7 +58,7 @@ impl OwnFiles {
 
     /// Publishes the `active` settings that depend on a VIP, and returns them. The result can change
     /// without a reload, because a permanent copy of the VIP may be added at any time.
-    pub(super) fn check_settings(&self, active: &Config) -> Vec<VipDependency> {
+    pub(in crate::daemon) fn check_settings(&self, active: &Config) -> Vec<VipDependency> {
         let found = active.vip_dependencies(has_permanent_copy);
         let reasons = Vec::from_iter(found.iter().map(drift::depends_on_vip));
         self.registry
@@ -67,7 +67,7 @@ impl OwnFiles {
     }
 
     /// Waits until the next check of the configuration files is due.
-    pub(super) async fn due(&self) {
+    pub(in crate::daemon) async fn due(&self) {
         match self.pause {
             Some(Duration::ZERO) => {}
             Some(pause) => tick(pause).await,
@@ -78,7 +78,7 @@ impl OwnFiles {
     /// Reads the configuration files as a restart would, and reports edits and errors without
     /// applying anything. `was_refused` is true right after a
     /// refused reload.
-    pub(super) async fn check_files(
+    pub(in crate::daemon) async fn check_files(
         &mut self,
         reread: &Reread,
         active: &Config,

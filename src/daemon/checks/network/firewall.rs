@@ -16,7 +16,7 @@ use tokio::time::sleep;
 use vip_netlink::is_covered;
 
 use crate::config::ProbeTarget;
-use crate::daemon::port_probe::{REPLY_TIMEOUT, probe_port};
+use crate::daemon::checks::port_probe::{REPLY_TIMEOUT, probe_port};
 use crate::interfaces::tcp_socket;
 use crate::status::verdict::network::NetworkReport;
 

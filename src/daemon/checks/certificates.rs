@@ -24,7 +24,7 @@ const REMEMBERED: Duration = Duration::from_secs(600);
 #[derive(Clone)]
 pub(crate) struct Reach {
     server: Server,
-    pub(super) endpoints: Vec<Endpoint>,
+    pub(in crate::daemon) endpoints: Vec<Endpoint>,
     tls: Tls,
     reread: Option<Reread<Tls>>,
     shown: BTreeMap<String, Shown>,
