@@ -1,6 +1,5 @@
 # /etc/vip-elector/vip.yml: one virtual IP, for the service vip-elector@vip. Use the same file on every host.
-# For another virtual IP, copy it to NAME.yml, for the service vip-elector@NAME. Give the copy a trigger-key and a
-# peer-listen port (default 8547) of its own.
+# For another virtual IP, add an entry under `groups:` at the end.
 #
 # Fill in ip, interface, trigger-key and a health check, and start the service:
 #
@@ -30,3 +29,9 @@ vip-elector:
   # A Consul check; see vip-guard.hcl in /usr/share/doc/vip-elector/examples.
   #check-id: vip-http
   log-level: info
+  # Further virtual IPs, each of which moves on its own, with its own checks.
+  #groups:
+  #  dns:
+  #    ip: 192.168.227.201/24
+  #    trigger-key: service/dns/leader
+  #    health-port: 53

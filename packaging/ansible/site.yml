@@ -26,15 +26,22 @@
     tools: |
       set -eu
       fail() { printf '%s\n' "$@" >&2; exit 1; }
-      # Queries the running daemon of VIP group $1, so the status reflects its active configuration.
+      # Queries the running daemon of the file $1.yml, so the status reflects its active configuration.
       ask() { RUNTIME_DIRECTORY=/run/$(systemctl show --value -p RuntimeDirectory "vip-elector@$1") vip-elector status --json; }
-      of_group() { python3 -c "import json, sys; group = json.load(sys.stdin)['groups'][0]; $1"; }
-      # Prints a line for each host, such as "here leader" or "other candidate".
-      roles() {
-        ask "$1" 2>/dev/null | of_group "
-      for host in group['hosts']: print('here' if host['here'] else 'other', 'drained' if host['drained'] else host['role'])" 2>/dev/null
+      # Runs the Python code $1 on a status. `groups` has the groups whose trigger keys are the lines
+      # of $2, or all groups if there is no $2.
+      of_groups() {
+        python3 -c "
+      import json, sys
+      keys = sys.argv[1].splitlines() if sys.argv[1:] else None
+      groups = [group for group in json.load(sys.stdin)['groups'] if keys is None or group['group'] in keys]
+      def roles(group, here): return {'drained' if host['drained'] else host['role'] for host in group['hosts'] if bool(host['here']) == here}
+      $1" ${2+"$2"}
       }
-      leads() { roles "$1" | grep -qx 'here leader'; }
+      addresses() { of_groups "print(*(address for group in groups for address in group['addresses']))"; }
+      # Succeeds if the Python expression $2 is true for the daemon of $1.yml; $3 selects the groups.
+      holds() { ask "$1" 2>/dev/null | of_groups "sys.exit(not ($2))" ${3+"$3"} 2>/dev/null; }
+      leads() { holds "$1" "any('leader' in roles(group, True) for group in groups)" ${2+"$2"}; }
       # Waits up to 40 s for the command $1 $2 to succeed, or fails with message $3. Callers poll
       # host roles, because the status check is not READY while the config files differ between
       # hosts.
@@ -55,33 +62,58 @@
       {% endfor %}
       :
 
-    # Shell snippet that writes the packed files into a temporary directory, and changes into it.
+    # Shell snippet that writes the packed files into a temporary directory, changes into it, and
+    # defines the functions that examine them.
     unpack: |
       stage=$(mktemp -d); trap 'rm -r "$stage"' EXIT
       mkdir -p "$stage/new/local"; cd "$stage/new"
       while IFS=: read -r content file && [ -n "$file" ]; do echo "$content" | base64 -d >"$file"; done
+      etc=/etc/vip-elector
+      # Validates the new $1.yml in a copy of the installed configuration, in which all files in the
+      # arguments are replaced by their new versions. Prints the settings.
+      check() (
+        cd "$(mktemp -d -p "$stage")"; mkdir local; ln -s $etc/etcd .
+        cp $etc/*.yml . 2>/dev/null || true; cp $etc/local/*.yml local 2>/dev/null || true
+        for name; do cp "../new/$name.yml" .; [ ! -e "../new/local/$name.yml" ] || cp "../new/local/$name.yml" local; done
+        said=$(vip-elector check-config --config "$1.yml") || exit
+        # check-config only warns about a conflict with a file that has no service yet. Fail on that
+        # too.
+        for name; do ! printf '%s\n' "$said" | grep "^warning: .* of ./$name.yml too" >&2 || exit; done
+        printf '%s\n' "$said"
+      )
+      # Prints the trigger keys of the installed groups that the new $1.yml changes, so that an edit
+      # of one entry does not wait for the other groups. With `removed` as $2, also prints those that
+      # the file removes. If a setting of the whole daemon changes, or no change is visible, every
+      # group counts as changed.
+      changed() {
+        vip-elector check-config --config "$etc/$1.yml" >"$stage/old" 2>/dev/null || true
+        check "$1" 2>/dev/null | python3 -c "
+      import sys
+      def read(lines):
+        groups, key = {None: []}, None
+        for line in lines:
+          setting, has_origin, _ = line.rpartition('  # ')
+          if setting.startswith('trigger-key: '): key = setting.split(': ', 1)[1].rstrip()
+          if has_origin: groups.setdefault(key, []).append(setting.rstrip())
+        return groups
+      new = read(sys.stdin)
+      old = read(open(sys.argv[1]))
+      if len(old) == 1: old = new
+      is_for_all = old == new or old[None] != new[None]
+      for key in old:
+        if key and (key in new or sys.argv[2]) and (is_for_all or old[key] != new.get(key)): print(key)" "$stage/old" "${2:-}"
+      }
 
     # Read-only script that validates the config files, and prints one line for each step that this
     # machine needs.
     survey: |
       {{ tools }}
       {{ unpack }}
-      names='{{ names | join(' ') }}' removals='{{ removals | join(' ') }}' etc=/etc/vip-elector
+      names='{{ names | join(' ') }}' removals='{{ removals | join(' ') }}'
       has_joined() { [ -e $etc/etcd/cert.pem ]; }
       is_filled() { grep -qs '^trigger-key:' "$etc/$1.yml"; }
       is_ours() { grep -qs -e machine-file -e etcd/ca.pem "$etc/$1.yml"; }
       differs() { [ -e "$1" ] && ! cmp -s "$1" "$etc/$1"; }
-      # Validates the new config file of group $1 in a copy of the installed configuration, in which
-      # the files of all groups in the arguments are replaced by their new versions.
-      check() (
-        cd "$(mktemp -d -p "$stage")"; mkdir local; ln -s $etc/etcd .
-        cp $etc/*.yml . 2>/dev/null || true; cp $etc/local/*.yml local 2>/dev/null || true
-        for group; do cp "../new/$group.yml" .; [ ! -e "../new/local/$group.yml" ] || cp "../new/local/$group.yml" local; done
-        said=$(vip-elector check-config --config "$1.yml") || exit
-        # check-config only warns about a conflict with a file that has no service yet. Fail on that
-        # too.
-        for group; do ! echo "$said" | grep "^warning: .* of ./$group.yml too" >&2 || exit; done
-      )
 
       {% if join_file is file %}
       echo 'join this machine'
@@ -106,12 +138,12 @@
         # Also check for a stale daemon, since an earlier run may have been interrupted before the
         # reload.
         elif differs "$name.yml" || differs "local/$name.yml" || ! runs "$name" || ask "$name" 2>&1 | grep -q 'what it has read before'; then
-          check "$name" $names || fail "nothing was installed; correct $name.yml"
+          check "$name" $names >/dev/null || fail "nothing was installed; correct $name.yml"
           # Groups are updated one at a time, so each new file must also be compatible with the old
           # files of the other groups.
-          check "$name" || fail "nothing was installed; remove the conflicting setting from the other file first, in a separate run"
+          check "$name" >/dev/null || fail "nothing was installed; remove the conflicting setting from the other file first, in a separate run"
           echo "apply $name"
-          ! leads "$name" || echo "last $name"
+          ! leads "$name" "$(changed "$name" removed)" || echo "last $name"
         fi
       done
       for file in $etc/*.yml; do
@@ -334,12 +366,20 @@
       register: result
       changed_when: false
       failed_when: false
+      no_log: true
       ansible.builtin.shell:
+        stdin: "{{ packed }}"
         cmd: |
           {{ tools }}
+          {{ unpack }}
           # In a single-host trial setup, there is no standby to wait for.
-          can_hand_over() { roles "$1" | grep -qx 'other candidate' || ! roles "$1" | grep -vx '.* \(leader\|witness\)' >/dev/null; }
-          apply() { ! leads "$1" || await can_hand_over "$1" "$1 was not updated on its leader, because no other host could take over"; }
+          can_hand_over() {
+            holds "$1" "all('candidate' in roles(group, False) or roles(group, False) <= {'witness'} for group in groups if 'leader' in roles(group, True))" "$keys"
+          }
+          apply() {
+            keys=$(changed "$1")
+            ! leads "$1" "$keys" || await can_hand_over "$1" "$1 was not updated on its leader, because no other host could take over"
+          }
           remove() { :; }
           {{ steps }}
 
@@ -365,10 +405,12 @@
         stdin: "{{ packed }}"
         cmd: |
           {{ tools }}
-          takes_part() { roles "$1" | grep -qx 'here \(leader\|candidate\|witness\|drained\)'; }
+          takes_part() {
+            holds "$1" "len(groups) == len(keys) and all(roles(group, True) & {'leader', 'candidate', 'witness', 'drained'} for group in groups)" "$keys"
+          }
           {{ unpack }}
           apply() {
-            unit=vip-elector@$1
+            unit=vip-elector@$1 keys=$(changed "$1")
             for file in "local/$1.yml" "$1.yml"; do
               [ -e "$file" ] || continue
               install -D -m 640 -g vip-elector-etcd "$file" "/etc/vip-elector/$file.new"; mv "/etc/vip-elector/$file.new" "/etc/vip-elector/$file"
@@ -390,8 +432,15 @@
 
           remove() {
             file=/etc/vip-elector/$1.yml
-            ips=$(vip-elector status --json --config "$file" | of_group "print(*group['addresses'])")
-            for ip in $ips; do vip-elector retire --ip "$ip" --config "$file"; done
+            ips=$(vip-elector status --json --config "$file" | addresses)
+            # Do not retire a VIP that has moved into an entry of another file.
+            kept=$(for other in $etc/*.yml; do
+              name=$(basename "$other" .yml)
+              [ "$name" = "$1" ] || ! runs "$name" || ask "$name" | addresses
+            done)
+            for ip in $ips; do
+              printf '%s\n' $kept | grep -qxF "$ip" || vip-elector retire --ip "$ip" --config "$file"
+            done
             systemctl disable --quiet --now "vip-elector@$1"
             [ ! -e $started ] || sed -i "/^$1\$/d" $started
             rm "$file"

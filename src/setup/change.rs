@@ -63,6 +63,14 @@ impl Change {
         }
     }
 
+    /// Returns the VIPs that this change removes or replaces, even if only by a new prefix length.
+    pub(super) fn old_vips(&self) -> Vec<IpAddr> {
+        match &self.kind {
+            Kind::Replace { old, .. } => Vec::from_iter(address_of(old)),
+            Kind::RemoveGroup { .. } | Kind::Remove { .. } => self.removed_vips(),
+        }
+    }
+
     /// Returns the new VIP's prefix length, if this change is a replacement that alters it.
     pub(super) fn new_prefix(&self) -> Option<u8> {
         let Kind::Replace { old, new } = &self.kind else {
@@ -103,7 +111,12 @@ impl Change {
             }
             Kind::Replace { old, new } => {
                 group.ip = edit::replace(&group.ip, old, new);
-                for (_, value) in &mut group.options {
+                // As in the file's text, the VIP is also replaced in the entries' checks and hooks.
+                let of_entries = group
+                    .entries
+                    .iter_mut()
+                    .flat_map(|entry| &mut entry.options);
+                for (_, value) in group.options.iter_mut().chain(of_entries) {
                     replace_in(value, old, new);
                 }
             }
@@ -123,6 +136,22 @@ impl fmt::Display for Change {
             Kind::Replace { old, new } => write!(out, "the VIP {old} of {group} changes to {new}"),
         }
     }
+}
+
+/// Returns the refusal of `--change-ip` or `--remove-ip` for a VIP that is in an entry of `file`.
+pub(super) fn is_in_entry(vip: IpAddr, entry: &str, file: &impl fmt::Display) -> String {
+    format!(
+        "{vip} is in the entry {entry} of {file}, and --change-ip and --remove-ip do not edit \
+         entries; edit the file instead, as in \"Change a VIP\" and \"Remove a VIP\" in setup.md"
+    )
+}
+
+/// Returns the refusal to remove the top-level group of `file`, which has entries.
+pub(super) fn has_entries(file: &impl fmt::Display) -> String {
+    format!(
+        "removing {file} would also remove the groups under its `groups:`; to turn off only its \
+         top-level group, set `enabled: false` in the file; see \"Remove a VIP\" in setup.md"
+    )
 }
 
 fn replace_in(value: &mut Value, old: &str, new: &str) {

@@ -140,7 +140,7 @@ pub(super) fn installation(join: &JoinFile, new: &[Group]) -> Vec<String> {
         );
     }
     let old_address = renumber::old_address(join);
-    let mut addresses = join.machine.groups.iter().flat_map(Group::addresses);
+    let mut addresses = join.machine.all_groups().flat_map(Group::addresses);
     if let Some(old) = addresses.find(|address| Some(*address) == old_address) {
         problems.push(format!("this machine joined with the IP address {old}, which this .join file uses as a VIP; first change the machine's IP address with a .join file that does not have this VIP"));
     }
@@ -189,7 +189,7 @@ pub(super) fn installation(join: &JoinFile, new: &[Group]) -> Vec<String> {
         if system::has_configuration(&group.name) && !installed.contains_key(&group.name) {
             problems.push(format!("{path} already exists and uses another store; stop its service and move the file away, or rerun init with another --name"));
         }
-        problems.extend(missing_units(group));
+        problems.extend(group.with_entries().flat_map(missing_units));
         // Skip the port check if the group's daemon is running: it still has the port, even if its
         // config file was deleted.
         if !system::is_active(&files::unit(&group.name)) {
@@ -268,11 +268,7 @@ pub(super) async fn keepalived<'a>(
 ) -> anyhow::Result<Vec<&'a Group>> {
     let (theirs, mut held) = (addresses_of_keepalived(), Vec::new());
     for group in groups {
-        let ours = vips(join, group)
-            .into_iter()
-            .flatten()
-            .map(|vip| vip.address);
-        for address in ours.filter(|address| theirs.contains(address)) {
+        for address in group.addresses().filter(|address| theirs.contains(address)) {
             if join.machine.is_witness
                 || !system::is_active("keepalived")
                 || Netlink::open()?

@@ -28,24 +28,25 @@ pub(super) async fn groups(join: &JoinFile, etcd: &Etcd<'_>, services: &Services
     let texts = system::installed_groups();
     let is_shared = join.site.shares_files || texts.values().any(|text| files::is_shared(text));
     // Compare trigger keys instead of file names, since a config file may have been renamed.
-    let key_of = |(name, text): (&String, &String)| {
-        system::load_group(name, text)
-            .map_or_else(|_| trigger_key(name), |group| group.trigger_key.clone())
-    };
-    let installed = BTreeSet::from_iter(texts.iter().map(key_of));
+    let installed = system::installed_keys();
     for (group, hosts) in etcd.running().await.unwrap_or_default() {
-        let is_installed = installed.contains(&trigger_key(&group));
+        let file = installed.get(&trigger_key(&group)).or_else(|| {
+            let mut listed = join.machine.groups.iter();
+            let file = listed.find(|file| file.with_entries().any(|one| one.name == group));
+            file.map(|file| &file.name)
+        });
+        let is_installed = installed.contains_key(&trigger_key(&group));
         let (here, there) = match is_shared {
             true => (
-                "to run the group here, copy its config file to /etc/vip-elector and enable its service",
-                "copy its config file there and enable its service; or, after an `init --update`, run join there with the newest .join file",
+                "to run the group here, copy the config file that has it to /etc/vip-elector, and reload or enable that file's service",
+                "copy the config file that has it there, and reload or enable that file's service; or, after an `init --update`, run join there with the newest .join file",
             ),
             false => (
                 "create a new .join file with `init --update` from the newest ca directory",
                 "run join there with the newest .join file",
             ),
         };
-        if services.is_skipped(&group) {
+        if services.is_skipped(file.unwrap_or(&group)) {
             continue;
         }
         let lacking = join
@@ -120,13 +121,14 @@ pub(super) async fn addresses(
     services: &Services,
 ) -> Vec<String> {
     let mut warnings = Vec::new();
-    for name in system::installed_groups().into_keys() {
-        if services.is_skipped(&name) {
-            continue;
-        }
-        let Some((own, _, read)) = read(&name).await else {
-            break;
-        };
+    for Running {
+        file,
+        name,
+        own,
+        read,
+        ..
+    } in running(services).await
+    {
         let ours = own.addresses();
         let others = read
             .candidates
@@ -140,15 +142,15 @@ pub(super) async fn addresses(
             None => host_with_old_vip(join, etcd, &name, &read).await,
             found => found,
         };
-        // Warn that another host has different VIPs, unless this machine is a witness. A witness
-        // never leads, so the VIPs in its config file do not matter.
-        if let Some((host, theirs)) = differing.filter(|_| !join.machine.is_witness) {
+        // Warn that another host has different VIPs, unless this machine is a witness of the
+        // group. A witness never leads, so the VIPs in its config file do not matter.
+        if let Some((host, theirs)) = differing.filter(|_| !own.is_witness) {
             warnings.push(printable(&format!(
                 "warning: {name} has {} here, but {} on {host}; if you are changing the VIP, \
                  this clears a few seconds after {host} has joined; otherwise {}",
                 list(&ours),
                 list(&theirs),
-                correct(&name)
+                correct(&file)
             )));
         }
     }
@@ -186,13 +188,14 @@ async fn host_with_old_vip<'a>(
 /// put a failover at risk, and the harmless ones.
 pub(super) async fn settings(services: &Services) -> (Vec<String>, Vec<String>) {
     let (mut risks, mut notes) = (Vec::new(), Vec::new());
-    for name in system::installed_groups().into_keys() {
-        if services.is_skipped(&name) {
-            continue;
-        }
-        let Some((own, ours, read)) = read(&name).await else {
-            break;
-        };
+    for Running {
+        name,
+        own,
+        settings: ours,
+        read,
+        ..
+    } in running(services).await
+    {
         let live = read.candidates.iter().chain(&read.witnesses);
         let reports = Vec::from_iter(live.filter_map(|entry| {
             let report = HostReport::stored(&read, &entry.value)?;
@@ -222,18 +225,41 @@ fn correct(group: &str) -> String {
     )
 }
 
-/// Returns this machine's configuration of the group `name`, and the group's entries in etcd.
-/// Returns `None` on any error, because the status check at the end of `join` reports such errors.
-async fn read(name: &str) -> Option<(config::Group, Settings, GroupRead)> {
-    let config = system::load_installed(name).ok()?;
-    let own = config.groups.first()?;
-    let entries = store::client(&config)
-        .ok()?
-        .read_entries(own.name(), REQUEST_TIMEOUT)
-        .await;
-    Some((
-        config::Group::clone(own),
-        Settings::of(own),
-        entries.ok()?.read,
-    ))
+/// A group that runs on this machine, with its keys in etcd.
+struct Running {
+    /// The name of the group's config file and service.
+    file: String,
+    /// The name of the group's entry, or else of its file.
+    name: String,
+    own: Arc<config::Group>,
+    settings: Settings,
+    read: GroupRead,
+}
+
+/// Returns the groups in the files whose services `join` has started. Stops at the first error,
+/// because the status check at the end of `join` reports such errors.
+async fn running(services: &Services) -> Vec<Running> {
+    let mut all = Vec::new();
+    let files = system::installed_groups().into_keys();
+    for file in files.filter(|file| !services.is_skipped(file)) {
+        let Ok(config) = system::load_installed(&file) else {
+            return all;
+        };
+        let Ok(store) = store::client(&config) else {
+            return all;
+        };
+        for own in &config.groups {
+            let Ok(entries) = store.read_entries(own.name(), REQUEST_TIMEOUT).await else {
+                return all;
+            };
+            all.push(Running {
+                file: file.clone(),
+                name: own.entry.as_ref().unwrap_or(&file).clone(),
+                own: Arc::clone(own),
+                settings: Settings::of(own),
+                read: entries.read,
+            });
+        }
+    }
+    all
 }

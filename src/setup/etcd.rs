@@ -210,6 +210,11 @@ impl<'a> Etcd<'a> {
         self.hosts(&["candidates"]).await
     }
 
+    /// Returns, for each group, the hosts that run it only as witnesses.
+    pub(super) async fn witnesses(&self) -> anyhow::Result<Hosts> {
+        self.hosts(&["witnesses"]).await
+    }
+
     /// Returns, for each group, the hosts that have ever run it and have not been retired.
     pub(super) async fn known(&self) -> anyhow::Result<Hosts> {
         self.hosts(&["hosts"]).await

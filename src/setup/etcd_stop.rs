@@ -60,12 +60,13 @@ async fn warn_leaders(name: &str) -> anyhow::Result<()> {
     if !takes_quorum(&servers.voters, &std::env::var("ETCD_NAME")?) {
         return Ok(());
     }
-    for group in &config.groups {
+    join_all(config.groups.iter().map(async |group| {
         let mut warning = None;
         while !matches!(take_step(&store, group, &mut warning).await, Ok(true)) {
             sleep(POLL_PAUSE).await;
         }
-    }
+    }))
+    .await;
     Ok(())
 }
 

@@ -59,6 +59,15 @@ pub(super) fn is_shared(text: &str) -> bool {
     names(text, "etcd/machine.yml")
 }
 
+/// Returns whether two config files are identical apart from lines of comment, which differ between
+/// releases.
+pub(super) fn has_same_settings(one: &str, other: &str) -> bool {
+    let is_setting = |line: &&str| !line.trim_start().starts_with('#');
+    one.lines()
+        .filter(is_setting)
+        .eq(other.lines().filter(is_setting))
+}
+
 fn names(text: &str, path: &str) -> bool {
     let mut settings = text.lines().filter_map(|line| line.split('#').next());
     settings.any(|setting| setting.contains(path))
@@ -250,8 +259,20 @@ fn endpoints(join: &JoinFile) -> Value {
 pub(super) fn load(join: &JoinFile, group: &Group) -> Result<Config, Vec<String>> {
     let mut group = group.clone();
     group.interface.get_or_insert_with(|| "eth0".to_owned());
-    let text = (configuration(&group.name), per_machine_text(join, &group));
-    let files = Vec::from_iter(access(join).into_iter().chain([text]));
+    load_text(join, &group.name, per_machine_text(join, &group))
+}
+
+/// Loads the `text` of a shared config file as a witness would, without a local file. The result
+/// has the file's groups and VIPs, whatever interfaces this machine has.
+pub(super) fn load_shared(join: &JoinFile, name: &str, text: &str) -> Option<Config> {
+    let mut witness = join.clone();
+    witness.machine.is_witness = true;
+    load_text(&witness, name, text.to_owned()).ok()
+}
+
+fn load_text(join: &JoinFile, name: &str, text: String) -> Result<Config, Vec<String>> {
+    let own = [machine(join), (configuration(name), text)];
+    let files = Vec::from_iter(access(join).into_iter().chain(own));
     let read = |path: &Path| {
         let found = files.iter().find(|(name, _)| Path::new(name) == path);
         found
@@ -262,6 +283,6 @@ pub(super) fn load(join: &JoinFile, group: &Group) -> Result<Config, Vec<String>
         host_name: &join.machine.name,
         ..Sources::of_files(&read)
     };
-    let loaded = config::load(&Flags::for_file(configuration(&group.name)), &sources);
+    let loaded = config::load(&Flags::for_file(configuration(name)), &sources);
     loaded.map_err(|problems| Vec::from_iter(problems.0.into_iter().map(Problem::without_origin)))
 }

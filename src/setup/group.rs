@@ -17,16 +17,14 @@ pub(super) const DEFAULT_TIMINGS: [(&str, &str); 3] = [
 ];
 
 /// The comment that generated config files have about the 2 s lock-delay.
-///
-/// Do not reword it. `join` checks whether the operator has edited a config file by comparing it
-/// with newly generated text, and files from older releases must still match.
 const DEFAULT_TIMINGS_EFFECT: &str =
     "a pause of up to 1.5 s, as for a snapshot, moves nothing, and a dead host costs 2 s";
 
 /// The UDP heartbeat port of the first group.
 pub(super) const FIRST_PORT: u16 = 8547;
 
-/// A set of VIPs that move together. Each group has one config file and one systemd service.
+/// A set of VIPs that move together. A group has its own config file and systemd service, unless
+/// it is one of another group's `entries`.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(super) struct Group {
     /// The group's name, which determines its file `NAME.yml` and its service `vip-elector@NAME`.
@@ -49,9 +47,26 @@ pub(super) struct Group {
     /// Warnings from the keepalived import about changed behaviour, which `join` prints again.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) warnings: Vec<String>,
+    /// The further groups in this group's config file, under `groups:`. They share its port, and
+    /// have no entries themselves.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) entries: Vec<Self>,
 }
 
 impl Group {
+    /// Returns all groups of this group's config file, starting with this one.
+    pub(super) fn with_entries(&self) -> impl Iterator<Item = &Self> + Clone {
+        [self].into_iter().chain(&self.entries)
+    }
+
+    /// Sets the interface of all groups in this group's config file.
+    pub(super) fn set_interface(&mut self, name: &str) {
+        self.interface = Some(name.to_owned());
+        for entry in &mut self.entries {
+            entry.interface = Some(name.to_owned());
+        }
+    }
+
     pub(super) fn option(&self, name: &str) -> Option<&Value> {
         let found = self.options.iter().find(|(key, _)| key == name);
         found.map(|(_, value)| value)
@@ -100,8 +115,34 @@ impl Group {
             }
             text += &format!("  {}", line(key, value));
         }
-        text
+        let entries = self.entries.iter().map(|entry| {
+            let mut lines = line("ip", &entry.ip.as_str().into());
+            let interface = entry.interface.as_deref();
+            lines.extend(interface.map(|name| line("interface", &name.into())));
+            lines += &line("trigger-key", &entry.trigger_key().into());
+            lines.extend(entry.options.iter().map(|(key, value)| line(key, value)));
+            (entry.name.as_str(), lines)
+        });
+        text + &entries_text(entries)
     }
+}
+
+/// Returns the `groups:` mapping, from each entry's name and unindented lines. Entries without
+/// lines are left out, and the text is empty if none remains.
+pub(super) fn entries_text<'a>(entries: impl Iterator<Item = (&'a str, String)>) -> String {
+    let entries = entries.filter(|(_, lines)| !lines.is_empty());
+    let text = String::from_iter(
+        entries
+            .map(|(name, lines)| format!("    {}:\n{}", yaml(&name.into()), indented(&lines, 6))),
+    );
+    match text.is_empty() {
+        true => text,
+        false => format!("  groups:\n{text}"),
+    }
+}
+
+pub(super) fn indented(lines: &str, width: usize) -> String {
+    String::from_iter(lines.lines().map(|line| format!("{:width$}{line}\n", "")))
 }
 
 pub(super) fn trigger_key(name: &str) -> String {

@@ -11,7 +11,9 @@ use anyhow::Context;
 
 use super::certificates::KeyPair;
 use super::site::{ADDRESSES, FORMAT, JoinFile, Machine, Site};
-use super::{files, init_changes, init_groups, init_steps, print_line, refuse, system};
+use super::{
+    files, init_changes, init_entries, init_groups, init_steps, print_line, refuse, system,
+};
 use crate::cli::setup::Init;
 
 const CA_KEY: &str = "ca-key.pem";
@@ -41,11 +43,15 @@ pub(super) fn run(flags: &Init) -> anyhow::Result<()> {
     problems.extend(site.problems());
     // Set the current format version only after the validation above, which must see the version of
     // the `site.json` that `--update` loaded.
-    site.format = FORMAT;
+    site.set_format();
     site.assign_ports();
     record_host_changes(&mut site, flags);
     problems.extend(init_changes::make_all(&mut site, flags));
 
+    let added = site
+        .groups_since(&before)
+        .filter(|_| flags.update.is_some());
+    let added_groups = Vec::from_iter(added.map(|group| group.name.clone()));
     let mut written = vec![
         (flags.output.join("ca").join(CA_KEY), ca.to_pem()?.1),
         (
@@ -61,10 +67,12 @@ pub(super) fn run(flags: &Init) -> anyhow::Result<()> {
             machine: machine.clone(),
             site: site.clone(),
             has_cluster: flags.update.is_some(),
+            added_groups: added_groups.clone(),
             certificate,
             key,
         };
         problems.extend(configuration_problems(&join, &before, &mut warnings));
+        problems.extend(init_entries::problems(&join, &before, flags));
         let path = flags.output.join(format!("{}.join", machine.name));
         written.push((path, serde_json::to_string_pretty(&join)? + "\n"));
     }

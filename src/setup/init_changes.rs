@@ -3,10 +3,10 @@
 
 use std::net::IpAddr;
 
-use super::change::{Change, Kind, is_ip};
+use super::change::{Change, Kind, has_entries, is_in_entry, is_ip};
 use super::edit;
 use super::group::{Group, address_of};
-use super::site::Site;
+use super::site::{Machine, Site};
 use crate::cli::setup::Init;
 
 /// Applies and records all VIP changes requested by the flags. Returns the problems found.
@@ -42,7 +42,7 @@ pub(super) fn make_all(site: &mut Site, flags: &Init) -> Vec<String> {
     }
     let left = Vec::from_iter(
         site.all()
-            .flat_map(|machine| &machine.groups)
+            .flat_map(Machine::all_groups)
             .flat_map(Group::addresses),
     );
     if left.is_empty() && !changes.is_empty() {
@@ -70,6 +70,9 @@ fn removal(groups: &[Group], typed: &str, all_typed: &[String]) -> Result<(Strin
             .any(|typed| address_of(typed) == Some(address))
     };
     let kind = if group.addresses().all(goes) {
+        if !group.entries.is_empty() {
+            return Err(has_entries(&format!("{}.yml", group.name)));
+        }
         Kind::RemoveGroup {
             addresses: group.addresses().collect(),
             port: group.port,
@@ -106,6 +109,20 @@ fn find<'a>(groups: &'a [Group], typed: &str) -> Result<(&'a Group, &'a str, IpA
             "expected one IP address, such as 192.0.2.10; repeat the flag for each VIP".to_owned(),
         );
     }
+    for group in groups {
+        for entry in &group.entries {
+            if let Some(vip) = entry
+                .addresses()
+                .find(|vip| Some(*vip) == address_of(typed))
+            {
+                return Err(is_in_entry(
+                    vip,
+                    &entry.name,
+                    &format!("{}.yml", group.name),
+                ));
+            }
+        }
+    }
     let all = || {
         groups
             .iter()
@@ -118,7 +135,7 @@ fn find<'a>(groups: &'a [Group], typed: &str) -> Result<(&'a Group, &'a str, IpA
     found.ok_or_else(|| {
         format!(
             "this ca directory lists only {}; choose one of those, or use the newest ca \
-             directory. If you added the VIP manually in /etc/vip-elector, edit it there",
+             directory. If you added the VIP to a file yourself, for example under `groups:`, edit it there",
             Vec::from_iter(all().map(|(_, ip)| ip)).join(", ")
         )
     })

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use super::group::{DEFAULT_TIMINGS, Group, Keys};
 use super::keepalived::{self, Difference, Import};
+use super::merge;
 use super::site::Site;
 use crate::cli::setup::Init;
 
@@ -30,9 +31,7 @@ pub(super) fn add(
     }
     let mut lists = imported(flags, &hosts, &mut warnings, &mut problems);
     lists.extend(typed(flags, &mut problems).map(|group| vec![group]));
-    let times = times(site, flags);
     for group in lists.iter_mut().flatten() {
-        group.options.extend(times.iter().cloned());
         group.name = flags.name.as_ref().unwrap_or(&group.name).clone();
         group.interface = flags.interface.clone().or_else(|| group.interface.take());
         for (option, value) in flags.health() {
@@ -49,9 +48,15 @@ pub(super) fn add(
             warnings.push(unchecked);
         }
     }
-    // A group's heartbeat port depends on its position in the list. When all hosts share a config
-    // file, they must agree on that port, so sort every host's groups like the first host's.
-    if let (Some((first, others)), true) = (lists.split_first_mut(), site.shares_files) {
+    if let ([group], false) = (
+        lists.last().map_or(&[][..], Vec::as_slice),
+        flags.ip.is_empty(),
+    ) {
+        warnings.extend(explain_one_group(group, flags));
+    }
+    // A group's position in the list determines its config file and heartbeat port. The hosts must
+    // agree on those, so sort every host's groups like the first host's.
+    if let Some((first, others)) = lists.split_first_mut() {
         for list in others {
             list.sort_by_key(|group| first.iter().position(|other| other.name == group.name));
         }
@@ -62,6 +67,22 @@ pub(super) fn add(
         if lists.iter().any(|list| addresses(list) != addresses(first)) {
             problems.push("the hosts' keepalived files differ in their instance names or VIPs; make them match".to_owned());
         }
+    }
+    let merged: Option<Vec<_>> = lists
+        .iter()
+        .map(|list| merge::into_one_file(list))
+        .collect();
+    match merged {
+        Some(merged) => lists = merged.into_iter().map(|group| vec![group]).collect(),
+        None => warnings.push("note: each instance gets its own file, service and UDP port. They cannot share a daemon, usually because only some of them need root".to_owned()),
+    }
+    // Entries inherit the times. Put them before the checks that were given as flags.
+    let times = times(site, flags);
+    for group in lists.iter_mut().flatten() {
+        let end = group.options.len().saturating_sub(flags.health().count());
+        group.options.splice(end..end, times.iter().cloned());
+    }
+    if let Some(first) = lists.first() {
         let mut of_hosts = lists.iter();
         for machine in site.all_mut() {
             match machine.is_witness {
@@ -73,6 +94,40 @@ pub(super) fn add(
         }
     }
     (warnings, problems)
+}
+
+/// Returns a note that several `--ip` or several checks make up a single group; `None` if there is
+/// at most one of each.
+fn explain_one_group(group: &Group, flags: &Init) -> Option<String> {
+    let mut checks = Vec::new();
+    for (option, values) in flags.health() {
+        match option {
+            "health-mode" => {}
+            // A command or URL may contain a password.
+            "health-command" | "health-url" => checks.push(option.to_owned()),
+            _ => checks.extend(values.split(',').map(|value| format!("{option} {value}"))),
+        }
+    }
+    if flags.ip.len() < 2 && checks.len() < 2 {
+        return None;
+    }
+    let vips = match &flags.ip[..] {
+        [ip] => format!("the VIP {ip}"),
+        all => format!("the VIPs {}, which always move together", all.join(", ")),
+    };
+    let health = match &checks[..] {
+        [] | [_] => String::new(),
+        all => format!(
+            " A host is healthy only if all of its checks pass: {}.",
+            all.join(", ")
+        ),
+    };
+    Some(format!(
+        "note: init made one group, {0}, with {vips}.{health} For a VIP that moves on its own, \
+         with its own check, add an entry under `groups:` in {0}.yml instead; see \"Add a VIP\" \
+         in setup.md",
+        group.name
+    ))
 }
 
 /// Returns the timing options for a new group. All hosts must agree on them, so `--update` copies
@@ -205,6 +260,7 @@ fn for_witness(group: &Group) -> Group {
     let mut group = Group {
         runs_as_root: false,
         warnings: Vec::new(),
+        entries: group.entries.iter().map(for_witness).collect(),
         ..group.clone()
     };
     group

@@ -63,8 +63,8 @@ pub(super) fn text(before: &Site, site: &Site, flags: &Init) -> String {
     for group in site.groups_since(before).filter(|_| site.shares_files) {
         text += &format!(
             "\n\n{}/{ADDRESSES}/{1}.yml is the config file that join installs on every machine \
-             as /etc/vip-elector/{1}.yml.\nKeep it, for example in git. To change the VIP or \
-             its health checks, edit the file, copy it to each machine, and reload.",
+             as /etc/vip-elector/{1}.yml.\nKeep it, for example in git. To add or change a VIP or \
+             a health check, edit the file, copy it to each machine, and reload.",
             flags.output.components().as_path().display(),
             group.name
         );

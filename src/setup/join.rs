@@ -39,15 +39,21 @@ pub(super) async fn run(file: &Path, flags: &Join) -> anyhow::Result<()> {
     let is_new = |group: &Group| match installed.get(&group.name) {
         None => services.installs(&group.name),
         Some(text) => {
-            services.is_first_start(&group.name) && *text == files::shared_text(&join.site, group)
+            services.is_first_start(&group.name)
+                && files::has_same_settings(text, &files::shared_text(&join.site, group))
         }
     };
     let (new, mut problems) = prepare(&join, flags, is_new).await?;
     let mut written = Vec::from_iter(new.iter().flat_map(|group| files::of_group(&join, group)));
-    written.retain(|(path, _)| !is_existing_local_file(path, &new));
+    let is_copied = |path: &String| {
+        installed
+            .keys()
+            .any(|name| files::configuration(name) == *path)
+    };
+    written.retain(|(path, _)| !is_copied(path) && !is_existing_local_file(path, &new));
     for (name, text) in installed.iter().filter(|(_, text)| files::is_shared(text)) {
         if services.is_first_start(name) && !new.iter().any(|group| group.name == *name) {
-            written.extend(missing_companion_files(&join, flags, name));
+            written.extend(missing_companion_files(&join, flags, name, text));
             let loaded = system::load_for(&join, name, text, &written, true);
             problems.extend(loaded.err().iter().flat_map(lines));
         }
@@ -63,6 +69,7 @@ pub(super) async fn run(file: &Path, flags: &Join) -> anyhow::Result<()> {
     problems.extend(of_changes.into_iter().chain(of_others));
     let groups = join.machine.groups.iter();
     let wanted = groups.filter(|group| !services.is_skipped(&group.name));
+    let wanted = wanted.flat_map(Group::with_entries);
     let of_keepalived = checks::keepalived(&join, wanted, &mut problems).await?;
     refuse(&problems)?;
     let _lock = system::lock()?;
@@ -109,6 +116,7 @@ pub(super) async fn run(file: &Path, flags: &Join) -> anyhow::Result<()> {
     removed_hosts::update_drains(&join, &etcd).await;
     services.start(&join).map_err(with_rerun_advice)?;
     progress::publish(&join, &etcd, |group| services.is_skipped(group)).await;
+    services.check_started()?;
     report(&join, &etcd, &services, &new, &of_keepalived).await?;
     if concerns_all {
         compare::join_files(&join, &etcd).await;
@@ -139,12 +147,15 @@ async fn write_tombstones(
     let Err(why) = tombstones::write(join, etcd, pending.first()).await else {
         return Ok(());
     };
-    for Group { name, .. } in &join.machine.groups {
-        let starts = !services.is_skipped(name) && !system::is_active(&files::unit(name));
-        ensure!(
-            !starts || is_first_time || tombstones::last_removal(join, name).is_none(),
-            "cannot record in etcd that the group name {name} is in use again ({why}); run `sudo vip-elector status` to diagnose etcd"
-        );
+    for file in &join.machine.groups {
+        let starts =
+            !services.is_skipped(&file.name) && !system::is_active(&files::unit(&file.name));
+        for Group { name, .. } in file.with_entries() {
+            ensure!(
+                !starts || is_first_time || tombstones::last_removal(join, name).is_none(),
+                "cannot record in etcd that the group name {name} is in use again ({why}); run `sudo vip-elector status` to diagnose etcd"
+            );
+        }
     }
     print_line(format!(
         "warning: cannot record the removed VIPs in etcd ({why}); rerun this command when etcd \
@@ -170,11 +181,16 @@ async fn prepare(
 ) -> anyhow::Result<(Vec<Group>, Vec<String>)> {
     let mut new = join.machine.groups.clone();
     new.retain(is_new);
-    for group in &mut new {
-        group.interface = flags.interface.clone().or_else(|| group.interface.take());
+    if let Some(interface) = &flags.interface {
+        new.iter_mut()
+            .for_each(|group| group.set_interface(interface));
     }
     let mut problems = checks::network(join, &mut new).await?;
-    problems.extend(new.iter().flat_map(checks::scripts));
+    problems.extend(
+        new.iter()
+            .flat_map(Group::with_entries)
+            .flat_map(checks::scripts),
+    );
     Ok((new, problems))
 }
 
@@ -185,11 +201,16 @@ fn is_existing_local_file(path: &str, groups: &[Group]) -> bool {
 }
 
 /// Returns the host-specific files that still need to be installed for the group `name`, after the
-/// operator has copied its shared config file to this machine.
+/// operator has copied its shared config file, with the content `text`, to this machine.
 ///
 /// These can be a systemd drop-in, and a config file with this host's own settings, such as the
 /// priority imported from keepalived.
-fn missing_companion_files(join: &JoinFile, flags: &Join, name: &str) -> Vec<files::File> {
+fn missing_companion_files(
+    join: &JoinFile,
+    flags: &Join,
+    name: &str,
+    text: &str,
+) -> Vec<files::File> {
     let Some(mut group) = join
         .machine
         .groups
@@ -199,7 +220,19 @@ fn missing_companion_files(join: &JoinFile, flags: &Join, name: &str) -> Vec<fil
     else {
         return Vec::new();
     };
-    group.interface = flags.interface.clone().or(group.interface);
+    // Leave out the overrides of entries that the operator has since removed from the file.
+    if let Some(config) = files::load_shared(join, name, text) {
+        let kept = Vec::from_iter(
+            config
+                .groups
+                .iter()
+                .filter_map(|group| group.entry.as_ref()),
+        );
+        group.entries.retain(|entry| kept.contains(&&entry.name));
+    }
+    if let Some(interface) = &flags.interface {
+        group.set_interface(interface);
+    }
     let mut all = files::of_group(join, &group);
     all.retain(|(path, _)| !Path::new(path).exists());
     all

@@ -24,7 +24,8 @@ pub(super) use self::notes::{Difference, split_differences};
 use self::parser::{Files, Host, MAX_BYTES};
 use self::scripts::Inspect;
 use super::group::{Group, heartbeat_port};
-use crate::config::{self, Flags, Problem, Sources};
+use super::merge::{self, config_problems};
+use crate::config;
 use crate::health::script;
 
 /// The maximum number of directory entries examined while expanding all `include` patterns.
@@ -107,7 +108,7 @@ fn inspect(line: &Directive, words: &[String]) {
 }
 
 /// The fuzzing entry point. Converts `bytes`, the content of a `keepalived.conf`, and returns the
-/// text of one config file per group.
+/// text of each config file that `import` can print.
 ///
 /// The importer's notes appear only in the first file. `include` is rejected, because this function
 /// never accesses the disk.
@@ -118,6 +119,10 @@ pub fn import_bytes(bytes: &[u8]) -> Result<Vec<String>, String> {
     let all = root.and_then(|root| translate(path, &root, &|_, _| {}));
     let mut all = all.map_err(|error| error.to_string())?;
     let mut files = Vec::new();
+    if all.groups.len() > 1 && merge::into_one_file(&all.groups).is_some() {
+        files.push(all.text(None).map_err(|error| error.to_string())?);
+        all.notes.clear();
+    }
     for group in &all.groups {
         files.push(
             all.text(Some(&group.name))
@@ -138,8 +143,9 @@ impl Import {
         )
     }
 
-    /// Returns the config files of all groups, or only of the group `only`. Notes about changed
-    /// behaviour are put at the top as comments, and the other notes at the bottom.
+    /// Returns one config file for all groups if they can share a daemon, and otherwise one for
+    /// each. With `only`, returns a file for that group alone. Notes about changed behaviour are
+    /// put at the top as comments, and the other notes at the bottom.
     pub(super) fn text(&self, only: Option<&str>) -> anyhow::Result<String> {
         let names = Vec::from_iter(self.groups.iter().map(|group| group.name.as_str()));
         let all = names.join(", ");
@@ -156,22 +162,23 @@ impl Import {
         text += "# For etcd, set `dcs-type: etcd` and `dcs-endpoints`. If you have neither Consul nor etcd, use `vip-elector init --from FILE`.\n\
                  # All hosts of a group need the same `trigger-key`, and each group in the store needs a different one.\n";
         text += "# keepalived tolerates a host that pauses for 3 s; this config tolerates 0.6 s. For 1.5 s, set `lock-delay: 2s` under `vip-elector:` on all hosts.\n";
-        if names.len() > 1 {
-            text += &format!(
-                "# Each group needs its own file; print it with `--name GROUP`. Groups: {all}\n"
-            );
-        }
-        // The groups are deliberately not separated by `---`, so that saving them as one file fails
-        // with a duplicate-key error.
-        for (position, group) in self.groups.iter().enumerate() {
-            if only.is_none_or(|name| name == group.name) {
-                text += &format!("\n# /etc/vip-elector/{}.yml\n", group.name);
-                if group.runs_as_root {
-                    text += "# This group's commands need the drop-in scripts.conf: see \"Scripts\" in keepalived.md.\n";
+        let merged = merge::into_one_file(&self.groups).filter(|_| only.is_none());
+        if let Some(merged) = merged {
+            text += &file_text("vip", &merged, None);
+        } else {
+            if only.is_none() {
+                text += &format!(
+                    "# These groups cannot share a daemon, usually because only some need root.\n\
+                     # Each group needs its own file; print it with `--name GROUP`. Groups: {all}\n"
+                );
+            }
+            // The groups are deliberately not separated by `---`, so that saving them as one file
+            // fails with a duplicate-key error.
+            for (position, group) in self.groups.iter().enumerate() {
+                if only.is_none_or(|name| name == group.name) {
+                    let port = (names.len() > 1).then(|| heartbeat_port(position));
+                    text += &file_text(&group.name, group, port);
                 }
-                let port =
-                    (names.len() > 1).then(|| ("peer-listen", heartbeat_port(position).into()));
-                text += &group.file(&[("dcs-type", "consul".into())], port.as_slice());
             }
         }
         if !rest.is_empty() {
@@ -183,6 +190,16 @@ impl Import {
         }
         Ok(text)
     }
+}
+
+/// Returns the config file `name` for `group`, below a comment with the file's path.
+fn file_text(name: &str, group: &Group, port: Option<usize>) -> String {
+    let mut text = format!("\n# /etc/vip-elector/{name}.yml\n");
+    if group.runs_as_root {
+        text += "# This file's commands need the drop-in scripts.conf: see \"Scripts\" in keepalived.md.\n";
+    }
+    let port = port.map(|port| ("peer-listen", port.into()));
+    text + &group.file(&[("dcs-type", "consul".into())], port.as_slice())
 }
 
 fn translate(path: &Path, root: &Directive, inspect: Inspect<'_>) -> anyhow::Result<Import> {
@@ -197,16 +214,6 @@ fn translate(path: &Path, root: &Directive, inspect: Inspect<'_>) -> anyhow::Res
         refusal(path, &config::capped(problems).join("\n"))
     );
     Ok(Import { groups, notes })
-}
-
-/// Returns the errors that `check-config` would report for `group`, assuming that its interfaces
-/// exist.
-fn config_problems(group: &Group) -> Vec<String> {
-    let file = group.file(&[("dcs-type", "consul".into())], &[]);
-    let read = |_: &Path| Ok(file.clone().into());
-    let loaded = config::load(&Flags::for_file("/vip.yml"), &Sources::of_files(&read));
-    let problems = loaded.err().into_iter().flat_map(|problems| problems.0);
-    problems.map(Problem::without_origin).collect()
 }
 
 struct Disk {

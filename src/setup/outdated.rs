@@ -6,6 +6,7 @@
 //! accept such a `.join` file nevertheless, as long as it lists the right machines.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use super::etcd::Etcd;
 use super::group::Group;
@@ -14,16 +15,26 @@ use super::retry::retry_briefly;
 use super::site::JoinFile;
 use super::tombstones::{self, GroupKeys};
 use super::{files, system};
-use crate::config::Config;
+use crate::config::{self, Config};
 use crate::status::mistakes::list;
 
 /// Why `join` must not start a group.
 pub(super) enum Outdated {
     /// `join` neither starts the group nor installs its config file. Contains the reason.
     Skipped(String),
-    /// Like `Skipped`, because another installed config file uses the same trigger key, IP address or
-    /// UDP port. Contains the reason.
-    Conflicts(String),
+    /// Like `Skipped`, because etcd did not respond. Contains the reason.
+    Unknown(String),
+    /// The group needs no file of its own, because the operator has moved it into another installed
+    /// config file. Contains that file's path.
+    Moved(String),
+    /// Like `Skipped`, because another group on this machine uses the same trigger key, IP address
+    /// or UDP port.
+    Conflicts {
+        why: String,
+        /// Whether the site needs the group: it has just been added, or another host runs it.
+        /// Otherwise the operator may have removed the group, and reused its IP address or port.
+        is_needed: bool,
+    },
     /// `join` installs the group's config file but does not start the group, so that the operator
     /// can first correct the VIPs in that file. Contains the reason.
     ///
@@ -49,11 +60,12 @@ pub(super) async fn find(
             continue;
         };
         for own in &missing {
-            let why = |what| {
-                let file = files::configuration(name);
-                Outdated::Conflicts(format!("{file} already uses the same {what}"))
-            };
-            found.extend(repeated(own, &config).map(|what| (own.name.clone(), why(what))));
+            let is_added = join.added_groups.contains(&own.name);
+            if let Some(overlap) = overlap(own, is_added, name, &config)
+                && !matches!(found.get(&own.name), Some(Outdated::Moved(_)))
+            {
+                found.insert(own.name.clone(), overlap);
+            }
         }
     }
     // Skip the reads if the etcd cluster has not formed yet, since they would only time out.
@@ -72,17 +84,34 @@ pub(super) async fn find(
     });
     let mut failure = None;
     for group in missing {
-        let keys = match failure.take() {
-            Some(why) => Err(why),
-            None => retry_briefly(async || GroupKeys::read(etcd, &group.name).await).await,
+        match found.get_mut(&group.name) {
+            Some(Outdated::Conflicts { is_needed, .. }) => {
+                *is_needed = *is_needed || runs_elsewhere(join, etcd, &group.name).await;
+                continue;
+            }
+            Some(_) => continue,
+            None => {}
+        }
+        let read = async || {
+            for one in group.with_entries() {
+                let keys = retry_briefly(async || GroupKeys::read(etcd, &one.name).await).await?;
+                if let Some(why) = in_store(join, installed, one, &keys, &progress) {
+                    return Ok(Some(why));
+                }
+            }
+            anyhow::Ok(None)
         };
-        let why = match keys {
-            Ok(keys) => in_store(join, installed, group, &keys, &progress),
+        let compared = match failure.take() {
+            Some(why) => Err(why),
+            None => read().await,
+        };
+        let why = match compared {
+            Ok(why) => why,
             Err(why) => {
                 let why = failure.insert(why);
                 (join.site.shares_files && join.has_cluster)
                     .then(|| format!("etcd cannot be queried for changes to the group ({why})"))
-                    .map(Outdated::Skipped)
+                    .map(Outdated::Unknown)
             }
         };
         found.extend(why.map(|why| (group.name.clone(), why)));
@@ -90,18 +119,37 @@ pub(super) async fn find(
     found
 }
 
-fn repeated(own: &Group, config: &Config) -> Option<&'static str> {
-    let theirs = config.groups.first()?;
-    if theirs.trigger_key == own.trigger_key() {
-        Some("trigger key")
-    } else if own
-        .addresses()
-        .any(|address| theirs.addresses().contains(&address))
-    {
-        Some("IP address")
-    } else {
-        (config.peers?.listen.port() == own.port).then_some("UDP port")
-    }
+/// Compares `own`, a group whose file is not installed, with the installed file `name`. Returns
+/// `None` if they have no trigger key, VIP or UDP port in common.
+///
+/// A group with the same trigger key is the same group, whose VIPs may have been edited since. The
+/// exception is a group that was just added (`is_added`) with other VIPs.
+fn overlap(own: &Group, is_added: bool, name: &str, config: &Config) -> Option<Outdated> {
+    let file = files::configuration(name);
+    let has_same_vip = |theirs: &Arc<config::Group>| {
+        let theirs = theirs.addresses();
+        let mut ours = own.with_entries().flat_map(Group::addresses);
+        ours.any(|address| theirs.contains(&address))
+    };
+    let keys = Vec::from_iter(own.with_entries().map(Group::trigger_key));
+    let mut groups = config.groups.iter();
+    let what = match groups.find(|theirs| keys.contains(&theirs.trigger_key)) {
+        Some(theirs) if !is_added || has_same_vip(theirs) => return Some(Outdated::Moved(file)),
+        Some(theirs) => format!("trigger key {}", theirs.trigger_key),
+        None if config.groups.iter().any(has_same_vip) => "IP address".to_owned(),
+        None if config.peers?.listen.port() == own.port => format!("UDP port {}", own.port),
+        None => return None,
+    };
+    Some(Outdated::Conflicts {
+        why: format!("{file} already uses the same {what}"),
+        is_needed: is_added,
+    })
+}
+
+async fn runs_elsewhere(join: &JoinFile, etcd: &Etcd<'_>, group: &str) -> bool {
+    let mut running = etcd.running().await.unwrap_or_default();
+    let hosts = running.remove(group).unwrap_or_default();
+    join.neighbours().any(|other| hosts.contains(&other.name))
 }
 
 /// Compares the VIPs that the `.join` file lists for `group` with the group's `keys` in etcd. If
@@ -174,6 +222,8 @@ mod tests {
 
     const UNCHANGED: &[&str] = &["10.77.0.100", "10.77.0.101"];
     const EDITED: &[&str] = &["10.77.0.100", "10.77.0.102"];
+    const OTHER: &str =
+        "ip: 10.77.0.200/24\ntrigger-key: vip/other\nvip-elector:\n  peer-listen: 9000\n";
     const SHARED: &str = "vip-elector:\n  machine-file: /etc/vip-elector/etcd/machine.yml\n";
     const PER_MACHINE: &str = "vip-elector:\n  etcd-ca-file: /etc/vip-elector/etcd/ca.pem\n";
 
@@ -193,6 +243,46 @@ mod tests {
         let (group, progress) = (&join.machine.groups[0], Progress::none(join));
         let installed = BTreeMap::from_iter(installed);
         in_store(join, &installed, group, &keys, &progress)
+    }
+
+    /// Returns how the first group of a `.join` file relates to the installed file `text`.
+    fn overlap_with(text: &str, is_added: bool) -> Option<Outdated> {
+        let join = older_site();
+        let mut own = join.machine.groups[0].clone();
+        own.port = 8547;
+        let text = format!(
+            "{text}  manage-vip: true\n  machine-file: {}\n",
+            files::MACHINE
+        );
+        let config = files::load_shared(&join, "other", &text).unwrap();
+        overlap(&own, is_added, "other", &config)
+    }
+
+    #[test]
+    fn conflict_is_a_failure_only_for_group_that_was_just_added() {
+        assert!(overlap_with(OTHER, true).is_none());
+        for (old, new) in [("9000", "8547"), ("0.200", "0.101")] {
+            for is_added in [false, true] {
+                let found = overlap_with(&OTHER.replace(old, new), is_added);
+                assert!(
+                    matches!(found, Some(Outdated::Conflicts { is_needed, .. }) if is_needed == is_added)
+                );
+            }
+        }
+    }
+
+    #[test]
+    fn file_with_same_key_has_the_group_unless_an_added_group_has_other_vips() {
+        let same_key = OTHER.replace("vip/other", "vip/vip");
+        let same_vip = same_key.replace("0.200", "0.100");
+        for (text, is_added, is_moved) in [
+            (&same_key, false, true),
+            (&same_vip, true, true),
+            (&same_key, true, false),
+        ] {
+            let found = overlap_with(text, is_added).unwrap();
+            assert_eq!(matches!(found, Outdated::Moved(_)), is_moved);
+        }
     }
 
     #[test]

@@ -124,7 +124,7 @@ impl<'a> Progress<'a> {
         // commands delete the host's registration in etcd, but only in groups that still exist. So
         // such a host counts as gone once it does not run, and none of the current groups has it
         // registered.
-        let groups = self.join.machine.groups.iter();
+        let groups = self.join.machine.all_groups();
         let unretired = Vec::from_iter(groups.filter_map(|group| known.get(&group.name)).flatten());
         let stays = |host: &&String| self.machine(host).is_some() || unretired.contains(host);
         let [known, running] =

@@ -11,6 +11,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
+use anyhow::ensure;
+use vip_store::text::printable;
+
 use super::etcd::Etcd;
 use super::files::{self, STARTED};
 use super::membership::Member;
@@ -30,6 +33,9 @@ pub(super) struct Services {
     /// The groups that `join` does not start until the operator has updated their VIPs. Their
     /// config files are still installed, so that they can be edited.
     to_edit: BTreeSet<String>,
+    /// The skipped groups that make `join` fail, because the site needs them and the operator has
+    /// not turned them off.
+    failed: BTreeSet<String>,
 }
 
 /// Returns whether an earlier `join` on this machine got as far as its last step, starting the
@@ -58,6 +64,7 @@ impl Services {
         };
         started.retain(|name| !pending.removes(name));
         let (mut skipped, mut to_edit) = (BTreeMap::new(), BTreeSet::new());
+        let mut failed = BTreeSet::new();
         for &name in &BTreeSet::from_iter(installed.keys().chain(listed.iter().copied())) {
             let unit = files::unit(name);
             let is_masked =
@@ -65,23 +72,31 @@ impl Services {
             let unmask = is_masked.then(|| format!("sudo systemctl unmask {unit}"));
             let (was_started, has_file) = (started.contains(name), installed.contains_key(name));
             let file = files::configuration(name);
-            let why_and_advice = match outdated.get(name) {
-                Some(Outdated::Skipped(why)) => Some(format!(
-                    "{why}. If the group is still in use, copy its current {name}.yml from another \
-                     host to {file}"
+            let not_started = format!("join does not start the group {name} here, because");
+            let enable = format!("and run `sudo systemctl enable --now {unit}`");
+            let sentence = match outdated.get(name) {
+                Some(Outdated::Skipped(why) | Outdated::Unknown(why)) => Some(format!(
+                    "{not_started} {why}. If the group is still in use, copy its current \
+                     {name}.yml from another host to {file}, {enable}"
                 )),
-                Some(Outdated::Conflicts(why)) => Some(format!(
-                    "{why}. If that file is for the same group, nothing needs to be done. Otherwise, \
-                     change that setting in one of the two groups on all hosts, copy {name}.yml to \
-                     {file}"
+                Some(Outdated::Moved(other)) => Some(format!(
+                    "{other} has the group {name}, so join does not install {name}.yml"
+                )),
+                Some(Outdated::Conflicts { why, .. }) => Some(format!(
+                    "{not_started} {why}. If you need the group, list it under `groups:` in an \
+                     installed file, where it needs no port, with a name and VIPs of its own; \
+                     then copy that file to all machines, and reload"
                 )),
                 Some(Outdated::NeedsEdits(_)) | None => None,
             };
-            if let Some(why_and_advice) = why_and_advice {
-                let sentence = format!(
-                    "join does not start the group {name} here, because {why_and_advice}, and run \
-                     `sudo systemctl enable --now {unit}`"
-                );
+            if let Some(sentence) = sentence {
+                let is_failure = match outdated.get(name) {
+                    Some(Outdated::Conflicts { is_needed, .. }) => *is_needed,
+                    Some(Outdated::Unknown(_)) => join.added_groups.contains(name),
+                    Some(Outdated::Skipped(_) | Outdated::Moved(_) | Outdated::NeedsEdits(_))
+                    | None => false,
+                };
+                failed.extend(is_failure.then(|| name.clone()));
                 skipped.insert(name.clone(), sentence);
                 continue;
             }
@@ -138,6 +153,7 @@ impl Services {
             started,
             skipped,
             to_edit,
+            failed,
         }
     }
 
@@ -168,9 +184,23 @@ impl Services {
     }
 
     pub(super) fn report_skipped(&self) {
-        for sentence in self.skipped.values() {
-            print_line(format!("note: {}", vip_store::text::printable(sentence)));
+        for (name, sentence) in &self.skipped {
+            if !self.failed.contains(name) {
+                print_line(format!("note: {}", printable(sentence)));
+            }
         }
+    }
+
+    /// Fails if `join` could not start a group that the site needs.
+    pub(super) fn check_started(&self) -> anyhow::Result<()> {
+        let sentences = self.failed.iter().filter_map(|name| self.skipped.get(name));
+        let lines = Vec::from_iter(sentences.map(|sentence| printable(sentence)));
+        ensure!(
+            lines.is_empty(),
+            "{}\njoin has completed its other steps",
+            lines.join("\n")
+        );
+        Ok(())
     }
 
     /// Writes the list of started groups. It must exist before any other file is installed, or an

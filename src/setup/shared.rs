@@ -3,27 +3,37 @@
 
 use serde_json::Value;
 
-use super::group::{Group, line};
-use super::site::Site;
+use super::group::{Group, entries_text, indented, line};
+use super::site::{Machine, Site};
 
-/// Returns the group with only the settings that all hosts have in common. The VIPs are taken from
-/// the first host.
+/// The comment at the end of a shared config file that has no entries yet.
+const EXAMPLE: &str =
+    "  # A VIP that moves on its own, with its own checks, is an entry in this file:
+  #groups:
+  #  dns:
+  #    ip: 192.0.2.53/24
+  #    health-port: 53
+";
+
+/// Returns the group and its entries with only the settings that all hosts have in common. The VIPs
+/// are taken from the first host.
 fn common(site: &Site, own: &Group) -> Group {
     let hosts = site.all().filter(|machine| !machine.is_witness);
     let all = Vec::from_iter(
         hosts
-            .flat_map(|host| &host.groups)
+            .flat_map(Machine::all_groups)
             .filter(|group| group.name == own.name),
     );
-    let mut common = all.first().copied().unwrap_or(own).clone();
-    common.interface.take_if(|first| {
+    let mut shared = all.first().copied().unwrap_or(own).clone();
+    shared.interface.take_if(|first| {
         all.iter()
             .any(|group| group.interface.as_ref() != Some(first))
     });
-    common.options.retain(|pair| {
+    shared.options.retain(|pair| {
         pair.0 == "addresses" || all.iter().all(|group| group.options.contains(pair))
     });
-    common
+    shared.entries = Vec::from_iter(own.entries.iter().map(|entry| common(site, entry)));
+    shared
 }
 
 /// Generates the group's shared config file. The `vip-elector:` mapping comes last, so that
@@ -35,20 +45,44 @@ pub(super) fn text(site: &Site, group: &Group, machine_file: &str) -> String {
         ("peer-listen", common.port.into()),
     ];
     format!(
-        "# This file is the same on all machines. After a change, copy it to each, and reload its service there.\n{}",
-        common.file(&[], &own)
+        "# This file is the same on all machines. After a change, copy it to each, and reload its service there.\n{}{}",
+        common.file(&[], &own),
+        if group.entries.is_empty() {
+            EXAMPLE
+        } else {
+            ""
+        }
     )
 }
 
 /// Generates a host's local override file from its version of the group (`own`); `None` if the host
 /// needs no overrides.
 pub(super) fn local_text(site: &Site, own: &Group) -> Option<String> {
-    let (common, mut text) = (common(site, own), String::new());
+    let common = common(site, own);
+    let (top, options) = overrides(own, &common);
+    let entries = own.entries.iter().zip(&common.entries);
+    let entries = entries_text(entries.map(|(own, common)| {
+        let (first, options) = overrides(own, common);
+        (own.name.as_str(), first + &options)
+    }));
+    let options = indented(&options, 2) + &entries;
+    (!top.is_empty() || !options.is_empty()).then(|| {
+        format!(
+            "# What differs on this host from ../{}.yml. It wins, and `vip-elector join` keeps it.\n{top}vip-elector:\n{options}",
+            own.name
+        )
+    })
+}
+
+/// Returns the lines in which a host's version of a group differs from the `common` one: first `ip`
+/// and `interface`, and second the options.
+fn overrides(own: &Group, common: &Group) -> (String, String) {
+    let mut text = String::new();
     // Decide whether this host's override file must list the VIPs. Avoid that if possible, because
     // an `ip` in the override file would hide any later edit of `ip` in the shared file. It is
     // needed only if a VIP has its own interface or label, since those may differ between hosts. A
     // different order of the VIPs is not reason enough.
-    let lists_addresses = !is_plain(own) || !is_plain(&common);
+    let lists_addresses = !is_plain(own) || !is_plain(common);
     if lists_addresses && own.ip != common.ip {
         text += &line("ip", &own.ip.as_str().into());
     }
@@ -62,13 +96,7 @@ pub(super) fn local_text(site: &Site, own: &Group) -> Option<String> {
     let options = own.options.iter().filter(|pair| {
         !common.options.contains(pair) && (lists_addresses || pair.0 != "addresses")
     });
-    let options = String::from_iter(options.map(|(key, value)| format!("  {}", line(key, value))));
-    (!text.is_empty() || !options.is_empty()).then(|| {
-        format!(
-            "# What differs on this host from ../{}.yml. It wins, and `vip-elector join` keeps it.\n{text}vip-elector:\n{options}",
-            own.name
-        )
-    })
+    (text, options.map(|(key, value)| line(key, value)).collect())
 }
 
 /// Returns whether none of the group's VIPs has its own interface or label.

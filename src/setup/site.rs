@@ -12,6 +12,9 @@ use super::group::{Group, assign_ports, is_name};
 /// The format version of `ca/site.json` and `NAME.join`. Versions 1 and 2 can still be read; they
 /// have the same fields, except for `changes`.
 pub(super) const FORMAT: u32 = 3;
+/// The format version of a site in which a group has `entries`. Releases up to 0.9 refuse this
+/// version; they would otherwise set up the site without those groups.
+const FORMAT_WITH_ENTRIES: u32 = 4;
 
 /// The directory into which `init` writes the shared config files, which are identical on all
 /// machines.
@@ -21,8 +24,7 @@ pub(super) const ADDRESSES: &str = "addresses";
 /// every write.
 const MAX_MACHINES: usize = 7;
 const MAX_ADDED_HOSTS: usize = 25;
-/// The maximum number of groups, which matches VRRP's limit on virtual routers. Each group runs as
-/// a separate process.
+/// The maximum number of groups, which matches VRRP's limit on virtual routers.
 const MAX_GROUPS: usize = 255;
 
 /// The content of `ca/site.json`.
@@ -73,6 +75,10 @@ pub(super) struct JoinFile {
     /// then does not bootstrap a new cluster, unless the operator passes `--first-time`.
     #[serde(default)]
     pub(super) has_cluster: bool,
+    /// The groups that the `init --update` which wrote this file has added to the site. Versions up
+    /// to 0.9 ignore this field.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) added_groups: Vec<String>,
     pub(super) certificate: String,
     pub(super) key: String,
 }
@@ -125,6 +131,15 @@ impl Site {
         groups(self).filter(move |new| groups(before).all(|old| old.name != new.name))
     }
 
+    /// Sets the oldest format version that can describe this site.
+    pub(super) fn set_format(&mut self) {
+        let mut groups = self.machines.iter().flat_map(|machine| &machine.groups);
+        self.format = match groups.all(|group| group.entries.is_empty()) {
+            true => FORMAT,
+            false => FORMAT_WITH_ENTRIES,
+        };
+    }
+
     pub(super) fn assign_ports(&mut self) {
         let changes = self.changes.clone();
         let removed = Vec::from_iter(changes.iter().filter_map(Change::removed_group));
@@ -145,7 +160,10 @@ impl Site {
                 "a site can have at most {MAX_ADDED_HOSTS} hosts added with --add-host; set up a second site"
             ));
         }
-        if self.all().any(|machine| machine.groups.len() > MAX_GROUPS) {
+        if self
+            .all()
+            .any(|machine| machine.all_groups().count() > MAX_GROUPS)
+        {
             problems.push(too_many_groups());
         }
         problems
@@ -175,7 +193,7 @@ impl Site {
 
     pub(super) fn problems(&self) -> Vec<String> {
         let mut problems = Vec::new();
-        if !(1..=FORMAT).contains(&self.format) || !is_name(&self.token) {
+        if !(1..=FORMAT_WITH_ENTRIES).contains(&self.format) || !is_name(&self.token) {
             problems.push(
                 "this version of vip-elector cannot use the file; install the version that created it"
                     .to_owned(),
@@ -213,10 +231,14 @@ impl Site {
 }
 
 impl Machine {
+    /// Returns the groups that have their own config file, and their entries.
+    pub(super) fn all_groups(&self) -> impl Iterator<Item = &Group> + Clone {
+        self.groups.iter().flat_map(Group::with_entries)
+    }
+
     pub(super) fn problems(&self) -> Vec<String> {
         let names = self
-            .groups
-            .iter()
+            .all_groups()
             .map(|group| &group.name)
             .chain([&self.name]);
         let advice = |name| {
@@ -231,9 +253,10 @@ impl Machine {
                 self.name
             ));
         }
-        for (position, Group { name, .. }) in self.groups.iter().enumerate() {
-            if self.groups[..position]
-                .iter()
+        for (position, Group { name, .. }) in self.all_groups().enumerate() {
+            if self
+                .all_groups()
+                .take(position)
                 .any(|group| group.name == *name)
             {
                 problems.push(format!(
@@ -248,7 +271,7 @@ impl Machine {
 impl JoinFile {
     pub(super) fn problems(&self) -> Vec<String> {
         let (own, mut problems) = (&self.machine, self.site.excess());
-        problems.extend((own.groups.len() > MAX_GROUPS).then(too_many_groups));
+        problems.extend((own.all_groups().count() > MAX_GROUPS).then(too_many_groups));
         if !problems.is_empty() {
             return problems;
         }

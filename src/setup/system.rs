@@ -16,6 +16,7 @@ use serde::de::DeserializeOwned;
 
 use super::certificates::Subject;
 use super::files::{self, File};
+use super::group::trigger_key;
 use super::permissions::{PRIVATE, daemon_group};
 use super::print_line;
 use super::site::JoinFile;
@@ -132,7 +133,8 @@ pub(super) fn certificate_subject() -> anyhow::Result<Subject> {
     Subject::of(&read(files::CERTIFICATE.as_ref())?)
 }
 
-/// Returns the config file text of each installed group that uses the private etcd, by group name.
+/// Returns the text of each installed config file that uses the private etcd, by the name of the
+/// file and its service. A file may have several groups.
 pub(super) fn installed_groups() -> BTreeMap<String, String> {
     let paths = list_directory(Path::new("/etc/vip-elector")).unwrap_or_default();
     let groups = paths.iter().filter_map(|path| {
@@ -158,11 +160,30 @@ pub(super) fn has_configuration(group: &str) -> bool {
     operate::installed_files().contains(&files::configuration(group).into())
 }
 
-pub(super) fn load_group(name: &str, text: &str) -> anyhow::Result<Arc<config::Group>> {
-    load(name, text)?
-        .groups
-        .pop()
-        .context("the file defines no VIP")
+/// Returns the groups that run from `text`, the content of the config file `name`.
+pub(super) fn load_groups(name: &str, text: &str) -> anyhow::Result<Vec<Arc<config::Group>>> {
+    Ok(load(name, text)?.groups)
+}
+
+/// Returns whether a group that runs from `text`, the content of the config file `name`, has the
+/// VIP `address`.
+pub(super) fn has_vip(name: &str, text: &str, address: IpAddr) -> bool {
+    let mut groups = load_groups(name, text).into_iter().flatten();
+    groups.any(|group| group.addresses().contains(&address))
+}
+
+/// Returns the trigger keys of the groups that run on this machine, each with the name of its
+/// config file. An invalid file is assumed to have the key that `init` would give it.
+pub(super) fn installed_keys() -> BTreeMap<String, String> {
+    let mut keys = BTreeMap::new();
+    for (name, text) in installed_groups() {
+        let of_file = match load_groups(&name, &text) {
+            Ok(groups) => Vec::from_iter(groups.iter().map(|group| group.trigger_key.clone())),
+            Err(_) => vec![trigger_key(&name)],
+        };
+        keys.extend(of_file.into_iter().map(|key| (key, name.clone())));
+    }
+    keys
 }
 
 pub(super) fn load_installed(name: &str) -> anyhow::Result<Config> {

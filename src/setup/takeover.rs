@@ -12,7 +12,7 @@ use anyhow::{Context, anyhow, ensure};
 use serde_json::Value;
 
 use super::etcd::{Etcd, Hosts};
-use super::group::Group;
+use super::group::{Group, trigger_key};
 use super::retry::retry;
 use super::site::JoinFile;
 use super::{checks, print_line, system};
@@ -59,7 +59,8 @@ pub(super) async fn prepare(
     print_line("all machines have joined; preparing to take over from keepalived");
     let program = std::env::current_exe()?;
     for (group, host) in &switchover_targets {
-        let arguments = ["switchover", host, "--daemon", &format!("vip/{group}")];
+        let key = trigger_key(group);
+        let arguments = ["switchover", host, &key, "--daemon", &key];
         let result = retry(async || system::run(&program.to_string_lossy(), &arguments)).await;
         result.map_err(|error| {
             anyhow!("{error:#}\nleave keepalived running, fix the problem, then rerun join")
@@ -94,21 +95,36 @@ async fn switchover_targets(
     etcd: &Etcd<'_>,
     held_here: &[&Group],
 ) -> anyhow::Result<SwitchoverTargets> {
-    let (led, running, fit) = tokio::try_join!(etcd.known(), etcd.running(), etcd.candidates())
-        .context("no response from etcd")?;
+    let (led, running, fit, witnesses) = tokio::try_join!(
+        etcd.known(),
+        etcd.running(),
+        etcd.candidates(),
+        etcd.witnesses()
+    )
+    .context("no response from etcd")?;
     let mut switchover_targets = SwitchoverTargets::new();
-    for group in system::installed_groups().into_keys() {
+    for key in system::installed_keys().into_keys() {
+        let Some(group) = key.strip_prefix(&trigger_key("")).map(str::to_owned) else {
+            continue;
+        };
         let is_here = held_here.iter().any(|held| held.name == group);
         if !is_here && led.contains_key(&group) {
             continue;
         }
         let key_prefix = format!("vip-elector/daemons/vip/{group}");
         let records = etcd.values::<Value>(&key_prefix).await?;
+        let reports = etcd.values::<Value>(&format!("{key}/reports")).await?;
         let mut reasons = Vec::new();
         for host in join.site.all().filter(|machine| !machine.is_witness) {
             let name = host.name.as_str();
             let is_in = |all: &Hosts| all.get(&group).is_some_and(|hosts| hosts.contains(name));
-            let why = records.get(name).and_then(statement_in);
+            // The host's local file has turned the group off.
+            if is_in(&witnesses) {
+                continue;
+            }
+            // A daemon has only one record for all its groups, so prefer the group's own report.
+            let why = reports.get(name).and_then(statement_in_report);
+            let why = why.or_else(|| records.get(name).and_then(statement_in));
             ensure!(
                 is_in(&running) && (is_here || is_in(&fit) || why.is_some()),
                 "{name} does not run vip/{group} yet"
@@ -128,9 +144,20 @@ async fn switchover_targets(
 
 /// Extracts the reason why a host is not leading from its record under `vip-elector/daemons/`.
 fn statement_in(record: &Value) -> Option<Statement> {
-    let codes: Vec<String> =
-        serde_json::from_value(record["not_leading_codes"].clone()).unwrap_or_default();
-    Some(Statement::read(record["not_leading"].as_str()?, &codes))
+    statement(&record["not_leading"], &record["not_leading_codes"])
+}
+
+/// Extracts the same reason from the host's report below the group's trigger key.
+fn statement_in_report(report: &Value) -> Option<Statement> {
+    statement(
+        &report["not-leading"]["why"],
+        &report["not-leading"]["codes"],
+    )
+}
+
+fn statement(text: &Value, codes: &Value) -> Option<Statement> {
+    let codes: Vec<String> = serde_json::from_value(codes.clone()).unwrap_or_default();
+    Some(Statement::read(text.as_str()?, &codes))
 }
 
 /// Returns the host on which keepalived holds the VIP. `reasons` pairs each host with its published

@@ -43,7 +43,7 @@ pub(super) fn last_removal(join: &JoinFile, name: &str) -> Option<usize> {
 /// again, since the operator may have added it back manually.
 pub(super) async fn write(join: &JoinFile, etcd: &Etcd<'_>, first: usize) -> anyhow::Result<()> {
     let mut steps = Vec::new();
-    for group in &join.machine.groups {
+    for group in join.machine.all_groups() {
         let renewal = |position: usize| {
             let operation = forget_leader(&group.name, &join.site.changes[position].hosts);
             once(&group.name, "name", position, &operation)
@@ -130,21 +130,24 @@ fn clear_tombstone(name: &str, address: IpAddr) -> Value {
 /// config file that is identical on all hosts is not evidence, because this host's copy may be
 /// outdated.
 fn is_readded(join: &JoinFile, name: &str, address: IpAddr) -> bool {
-    let mut listed = join
-        .machine
-        .groups
-        .iter()
-        .filter(|group| group.name == name);
+    let mut listed = join.machine.all_groups().filter(|group| group.name == name);
     listed.any(|group| group.addresses().any(|vip| vip == address))
         || is_installed(name, address, |text| !files::is_shared(text))
 }
 
+/// Returns whether the group `name` has the VIP `address` in an installed file for which `applies`
+/// holds. The group may be an entry of any file.
 fn is_installed(name: &str, address: IpAddr, applies: fn(&str) -> bool) -> bool {
-    system::installed_groups()
-        .get(name)
-        .filter(|text| applies(text))
-        .and_then(|text| system::load_group(name, text).ok())
-        .is_some_and(|group| group.addresses().contains(&address))
+    let mut files = system::installed_groups().into_iter();
+    files.any(|(file, text)| {
+        let mut groups = system::load_groups(&file, &text).into_iter().flatten();
+        applies(&text)
+            && groups.any(|group| {
+                let is_top_level = file == name && group.entry.is_none();
+                (is_top_level || group.trigger_key == trigger_key(name))
+                    && group.addresses().contains(&address)
+            })
+    })
 }
 
 /// Returns a transaction that resets a group's lock to vacant. The next leader then first waits

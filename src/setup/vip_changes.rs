@@ -9,18 +9,20 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::path::Path;
+use std::sync::Arc;
 
-use anyhow::{Context, ensure};
+use anyhow::{Context, anyhow, ensure};
 
-use super::change::{Change, Kind};
+use super::change::{Change, Kind, has_entries, is_in_entry};
 use super::etcd::Etcd;
 use super::files::{self, CHANGES};
-use super::group::{Group, address_of};
+use super::group::{Group, address_of, trigger_key};
 use super::progress::Progress;
 use super::site::JoinFile;
-use super::system::{self, systemctl};
+use super::system::{self, has_vip, systemctl};
 use super::tombstones::{self, Leader};
 use super::{checks, print_line};
+use crate::config;
 use crate::operate::failover::locate_vip;
 
 pub(super) struct Pending<'a> {
@@ -78,7 +80,7 @@ impl<'a> Pending<'a> {
             };
             let (group, address) = (change.group.as_str(), address_of(new)?);
             let text = files.get(group).filter(|text| files::is_shared(text))?;
-            has(group, text, address).then_some((position, group, address))
+            has_vip(group, text, address).then_some((position, group, address))
         });
         new.collect()
     }
@@ -137,10 +139,17 @@ impl<'a> Pending<'a> {
                 );
             }
         }
-        for group in new.iter().filter(|_| !self.join.machine.is_witness) {
+        let new = new.iter().flat_map(Group::with_entries);
+        for group in new.filter(|_| !self.join.machine.is_witness) {
             problems.extend(self.check_return(group, &progress, etcd).await.err());
         }
         for (position, change) in (self.done..).zip(self.changes()) {
+            if let Some(why) = collision_with_entry(change, &texts) {
+                problems.push(anyhow!(
+                    "{why}. Discard these .join files and their ca directory, which record that {change}"
+                ));
+                break;
+            }
             let Some(text) = texts.remove(&change.group) else {
                 continue;
             };
@@ -174,10 +183,10 @@ impl<'a> Pending<'a> {
         );
         let (removed_vips, before) = (
             change.removed_vips(),
-            system::load_group(&change.group, text)?,
+            system::load_groups(&change.group, text)?,
         );
         let Some(edited) = change.edit(text) else {
-            for address in before.addresses() {
+            for address in before.iter().flat_map(|group| group.addresses()) {
                 ensure!(
                     removed_vips.contains(&address),
                     "the file also has {address}, which would be removed too; if that is intended, delete the file manually"
@@ -185,16 +194,25 @@ impl<'a> Pending<'a> {
             }
             return Ok(());
         };
-        let after = system::load_group(&change.group, &edited)?;
-        ensure!(
+        let after = system::load_groups(&change.group, &edited)?;
+        let is_intended = |(before, after): (&Arc<config::Group>, &Arc<config::Group>)| {
             (&after.trigger_key, &after.trigger_value)
                 == (&before.trigger_key, &before.trigger_value)
+                && (after.entry.is_none() || after.vips == before.vips)
                 && !after
                     .vips
                     .iter()
-                    .any(|vip| removed_vips.contains(&vip.address)),
+                    .any(|vip| removed_vips.contains(&vip.address))
+        };
+        ensure!(
+            before.iter().zip(&after).all(is_intended),
             "join cannot edit this file's layout; make the change manually"
         );
+        // There is no VIP to check if the file's top-level group is turned off.
+        let mut pairs = before.iter().zip(&after);
+        let Some((before, after)) = pairs.find(|(before, _)| before.entry.is_none()) else {
+            return Ok(());
+        };
         if let Kind::Replace { new, .. } = &change.kind
             && !self.join.machine.is_witness
         {
@@ -213,12 +231,12 @@ impl<'a> Pending<'a> {
             }
             for (name, text) in others {
                 ensure!(
-                    !has(name, text, vip.address),
+                    !has_vip(name, text, vip.address),
                     "{} also has the new VIP; first remove the VIP from that file on all hosts",
                     files::configuration(name)
                 );
             }
-            let mut wanted = self.join.machine.groups.iter().flat_map(Group::addresses);
+            let mut wanted = self.join.machine.all_groups().flat_map(Group::addresses);
             let old = before
                 .vips
                 .iter()
@@ -317,19 +335,20 @@ impl<'a> Pending<'a> {
     /// Returns a VIP that `change` removed from one group, and that this `join` would add to a
     /// different group.
     fn taken_over(&self, change: &Change, installed: &BTreeMap<String, String>) -> Option<IpAddr> {
-        let (groups, removed_vips) = (self.join.machine.groups.iter(), change.removed_vips());
-        groups
-            .filter(|group| group.name != change.group)
-            .find_map(|group| {
-                let is_new = |address: &IpAddr| {
-                    !installed
-                        .get(&group.name)
-                        .is_some_and(|text| has(&group.name, text, *address))
-                };
-                group
-                    .addresses()
-                    .find(|address| removed_vips.contains(address) && is_new(address))
-            })
+        let removed_vips = change.removed_vips();
+        self.join.machine.groups.iter().find_map(|file| {
+            let is_new = |address: &IpAddr| {
+                !installed
+                    .get(&file.name)
+                    .is_some_and(|text| has_vip(&file.name, text, *address))
+            };
+            let others = file
+                .with_entries()
+                .filter(|group| group.name != change.group);
+            others
+                .flat_map(Group::addresses)
+                .find(|address| removed_vips.contains(address) && is_new(address))
+        })
     }
 
     /// Applies the pending changes by editing or removing config files. The caller must then reload
@@ -353,8 +372,25 @@ impl<'a> Pending<'a> {
     }
 }
 
-fn has(group: &str, text: &str, address: IpAddr) -> bool {
-    system::load_group(group, text).is_ok_and(|group| group.addresses().contains(&address))
+/// Returns why `change` must be refused, if it would have to edit or remove an entry in one of the
+/// config files `texts`. The operator may have moved the changed group into another file's entry.
+fn collision_with_entry(change: &Change, texts: &BTreeMap<String, String>) -> Option<String> {
+    texts.iter().find_map(|(name, text)| {
+        let (path, is_own_file) = (files::configuration(name), *name == change.group);
+        let groups = system::load_groups(name, text).ok()?;
+        groups.iter().find_map(|group| {
+            let (entry, vips) = (group.entry.as_ref()?, group.addresses());
+            let is_changed = is_own_file || group.trigger_key == trigger_key(&change.group);
+            let old = change.old_vips().into_iter().find(|old| vips.contains(old));
+            match old.filter(|_| is_changed) {
+                Some(vip) => Some(is_in_entry(vip, entry, &path)),
+                None => change
+                    .removed_group()
+                    .filter(|_| is_own_file)
+                    .map(|_| has_entries(&path)),
+            }
+        })
+    })
 }
 
 /// Stops and disables a removed group's service, and moves its config file to a backup.

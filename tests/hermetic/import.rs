@@ -187,7 +187,7 @@ fn imported_hook_receives_same_arguments_as_under_keepalived() {
 }
 
 #[test]
-fn multiple_groups_must_be_imported_as_separate_files() {
+fn groups_are_imported_as_separate_files_if_only_some_need_root() {
     check(import(GATEWAY).unwrap()).unwrap_err();
     let directory = directory_with(GATEWAY);
     let only = |name| run_in(directory.path(), &["import", "k", "--name", name]);

@@ -20,6 +20,7 @@ mod hostile;
 mod http;
 mod import;
 mod import_checks;
+mod import_entries;
 mod init;
 mod lines;
 mod monitor;

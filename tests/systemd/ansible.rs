@@ -45,6 +45,11 @@ pub(crate) fn trials() -> Vec<Trial> {
         )
         .with_kind(ALONE),
         of(
+            "ansible::playbook_adds_changes_and_removes_entries",
+            addresses::entries,
+        )
+        .with_kind(ALONE),
+        of(
             "ansible::playbook_sets_up_site_idempotently_and_leaves_no_key",
             twice,
         ),

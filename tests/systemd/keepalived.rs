@@ -30,6 +30,13 @@ pub(crate) fn trials() -> Vec<Trial> {
                 hosts.stay_connected_during(|| master_last(hosts))
             },
         ),
+        setup::trial(
+            "one_daemon_takes_over_several_instances_from_running_keepalived",
+            ("keepalived.md", ["web1", "web2", "arb"]),
+            Part::Etcd,
+            "/usr/sbin/keepalived",
+            several_instances,
+        ),
     ]
 }
 
@@ -81,6 +88,30 @@ fn without_a_store(hosts: &mut Hosts) -> Outcome {
     )?;
     hosts.stay_connected_during(|| master_first(hosts))?;
     fail_over_and_back(hosts)
+}
+
+/// The witness joins last, and must find out from etcd where keepalived holds each VIP.
+fn several_instances(hosts: &mut Hosts) -> Outcome {
+    start_keepalived(hosts)?;
+    hosts.run("web2", "systemctl disable --now keepalived")?;
+    let add = "printf '%s\\n' 'vrrp_instance www {' 'interface eth0' 'virtual_router_id 52' \
+        'virtual_ipaddress {' 192.168.227.201/24 '}' '}' >>/etc/keepalived/keepalived.conf
+        systemctl reload keepalived";
+    hosts.run("web1", add)?;
+    hosts.shows("web1", "ip -brief address", "...192.168.227.201...")?;
+    let init = &hosts.blocks("Without a store")?[0];
+    hosts.run("client", init.trim_start_matches("sh"))?;
+    for host in ["web1", "web2"] {
+        hosts.run(host, &format!("vip-elector join {host}.join"))?;
+    }
+    let output = hosts.run("arb", "vip-elector join arb.join")?;
+    assert!(output.contains("stop it on web1"), "{output}");
+    // Without the switchover that `join` has prepared, each group would first probe for 8 s.
+    let stop = "systemctl disable --now keepalived
+        timeout 5 sh -c 'until [ $(ip -o address | grep -c 227.20[01]/32) = 2 ]; do sleep .1; done'";
+    hosts.run("web1", stop)?;
+    hosts.shows("arb", "vip-elector status --check", "READY: 2 groups...")?;
+    hosts.shows("web1", "pgrep -cx vip-elector", "1")
 }
 
 fn fail_over_and_back(hosts: &Hosts) -> Outcome {

@@ -15,6 +15,7 @@ mod further_host;
 mod go_tool;
 mod health_unit;
 mod hosts;
+mod joined_entries;
 mod journal;
 mod keepalived;
 mod kept_etcd;
@@ -56,6 +57,7 @@ fn main() -> ExitCode {
         .chain(reboot::trials())
         .chain(setup::trials())
         .chain(shared::trials())
+        .chain(joined_entries::trials())
         .chain(changes::trials())
         .chain(removed::trials())
         .chain(ansible::trials())

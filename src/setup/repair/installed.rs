@@ -101,6 +101,7 @@ fn from_files() -> anyhow::Result<JoinFile> {
         },
         machine: own,
         has_cluster: true,
+        added_groups: Vec::new(),
         certificate: read(files::CERTIFICATE)?,
         key: read(files::KEY)?,
     })

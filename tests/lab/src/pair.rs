@@ -119,7 +119,8 @@ pub fn play(seed: u32, daemon: &Path, logs: &Path) -> Result<Outcome> {
     Ok(outcome)
 }
 
-/// Returns the file of each group in the output of `import`.
+/// Returns the files in the output of `import`: one for all groups, or one for each if only some
+/// need root.
 fn split(printed: &str) -> Vec<String> {
     let parts = printed.split("# /etc/vip-elector/");
     let files = parts.filter(|part| part.contains("\ntrigger-key:"));
@@ -139,7 +140,10 @@ fn names_weight(printed: &str, group: &Group) -> bool {
     printed.lines().any(|line| line.starts_with("# [weight] "))
         && split(printed)
             .iter()
-            .any(|file| file.contains(&address) && file.contains("\n  health-mode: prefer"))
+            .flat_map(|file| file.split("\n      ip: "))
+            .any(|settings| {
+                settings.contains(&address) && settings.contains("  health-mode: prefer\n")
+            })
 }
 
 /// Returns the VIPs that are on both vip-elector hosts at once.

@@ -167,6 +167,43 @@ pub(super) fn mistakes(hosts: &mut Hosts) -> Outcome {
     Ok(())
 }
 
+/// Checks that the playbook orders the hosts, and waits, by the entries that change.
+pub(super) fn entries(hosts: &mut Hosts) -> Outcome {
+    set_up_new(hosts)?;
+    let add = "printf '%s\\n' '  groups:' '    dns: {ip: 192.168.227.202/24}' >>addresses/api.yml";
+    play(hosts, add, "--start-at-task Join")?;
+    // lb1 is the first host in the inventory, and both hosts lead a group of the file.
+    for (host, name) in [("lb1", "dns"), ("lb2", "api")] {
+        let switchover =
+            format!("vip-elector switchover {host} vip/{name} --daemon=vip/api || true");
+        hosts.run(host, &switchover)?;
+    }
+    is_ready(hosts)?;
+    let addresses = watch(hosts)?;
+    let change = "sed -i s/227.202/227.203/ addresses/api.yml";
+    play(hosts, change, "--start-at-task Join")?;
+    // The standby must have probed the new VIP before the leader gave up the old one.
+    let ended = tenures(&addresses, 202)?[0].until.ok_or("202 is up")?;
+    assert!(tenures(&addresses, 203)?[0].from < ended + Duration::from_secs(5));
+    assert!(is_steady(&addresses, 201)?);
+
+    let remove = "rm addresses/api.yml";
+    play(
+        hosts,
+        remove,
+        "--start-at-task Join -e remove_addresses=api",
+    )?;
+    for last in [201, 203] {
+        assert!(
+            tenures(&addresses, last)?
+                .iter()
+                .all(|tenure| tenure.until.is_some())
+        );
+    }
+    assert!(is_steady(&addresses, 200)?);
+    Ok(())
+}
+
 fn life(hosts: &mut Hosts) -> Outcome {
     // Make lb1, the first host in the inventory, the leader. If the playbook updated hosts in
     // inventory order, the VIP would then move twice.
