@@ -38,7 +38,7 @@ pub fn run(cli: &Cli) -> anyhow::Result<ExitCode> {
         return Ok(monitor::run(cli));
     }
     let host_name = prepare(cli)?;
-    let cli = &target::resolve_vips(cli, &host_name);
+    let cli = &target::resolve_names(cli, &host_name);
     if let Some(address) = cli.tombstone_address() {
         return tombstones::run(cli, address, &host_name);
     }

@@ -64,7 +64,7 @@ fn failed(subject: String, error: &anyhow::Error) -> Verdicts {
 
 fn host_verdicts(cli: &Cli) -> anyhow::Result<Verdicts> {
     let host_name = prepare(cli)?;
-    let cli = &target::resolve_vips(cli, &host_name);
+    let cli = &target::resolve_names(cli, &host_name);
     let all = Settings::of_all(&load_config::arguments(), cli)?;
     // Find the services that should run but are stopped. Skip this if no daemon runs at all. In
     // that case, `all` already has the stopped service's config file, so the service would be

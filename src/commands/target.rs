@@ -1,6 +1,7 @@
 //! Applier: loads a command's configuration and creates its store client, using either the command
 //! line or the settings of a running daemon.
 
+use std::cell::LazyCell;
 use std::net::IpAddr;
 use std::path::Path;
 
@@ -131,34 +132,55 @@ pub(super) fn find(
     }))
 }
 
-/// Lets an operator name a group by its VIP. Returns a copy of `cli` in which each such VIP, as an
-/// argument or in `--daemon`, is replaced by the group's trigger key. The keys are looked up in the
-/// running daemons.
-pub(super) fn resolve_vips(cli: &Cli, host_name: &str) -> Cli {
+/// Lets an operator name a group by its VIP, or by its name under `groups:`. Returns a copy of `cli`
+/// in which each such name, as an argument or in `--daemon`, is replaced by the group's trigger key.
+/// The keys are looked up in the running daemons.
+pub(super) fn resolve_names(cli: &Cli, host_name: &str) -> Cli {
     let mut resolved = cli.clone();
-    let key_of = |settings: &Settings, vip: IpAddr| {
-        let has_vip = |report: &GroupReport| report.addresses.iter().any(|own| own.address == vip);
-        let reported = settings.reports().into_iter().find(has_vip);
+    if operate::names_a_group(cli) || cli.groups().is_empty() && cli.daemon.is_none() {
+        return resolved;
+    }
+    // Get the running daemons' settings by combining their flags with a dummy `status` command line.
+    // The real subcommand may be `reload`, which does not accept those flags.
+    let status = ["vip-elector", "status"].map(Into::into);
+    let running = Settings::of_running(&status, cli);
+    let reports = LazyCell::new(|| Vec::from_iter(running.iter().flat_map(Settings::reports)));
+    let configured = LazyCell::new(|| {
+        let configs = running
+            .iter()
+            .filter_map(|settings| managed(settings, host_name));
+        Vec::from_iter(configs.flat_map(|config| config.groups))
+    });
+    let key_of_vip = |vip: IpAddr| {
+        let has_vip = |report: &&GroupReport| report.addresses.iter().any(|own| own.address == vip);
+        let reported = reports.iter().find(has_vip).map(|report| &*report.group);
         // If vip-manager manages the VIP, the daemon's status does not list that VIP. So if no
         // group in the status has it, look for it in the config files.
-        reported.map(|report| report.group).or_else(|| {
-            let mut groups = managed(settings, host_name)?.groups.into_iter();
-            let group = groups.find(|group| group.unmanaged.contains(&vip))?;
-            Some(group.name().to_owned())
+        reported.or_else(|| {
+            let group = configured
+                .iter()
+                .find(|group| group.unmanaged.contains(&vip))?;
+            Some(group.name())
         })
+    };
+    let key_of_entry = |name: &String| {
+        let end = format!("/{name}");
+        let is_known = |report: &GroupReport| {
+            report.group == *name || report.group.ends_with(&end) || report.hosts.contains(name)
+        };
+        // The command itself finds an entry, unless the name must first select a daemon.
+        if running.len() < 2 && cli.daemon.is_none() || reports.iter().any(is_known) {
+            return None;
+        }
+        let group = configured
+            .iter()
+            .find(|group| group.entry.as_ref() == Some(name))?;
+        Some(group.name())
     };
     let groups = &mut resolved.names[cli.names.len() - cli.groups().len()..];
     for name in groups.iter_mut().chain(&mut resolved.daemon) {
-        if let Ok(vip) = name.parse()
-            && !operate::names_a_group(cli)
-        {
-            // Get the running daemons' settings by combining their flags with a dummy `status`
-            // command line. The real subcommand may be `reload`, which does not accept those flags.
-            let status = ["vip-elector", "status"].map(Into::into);
-            let running = Settings::of_running(&status, cli);
-            if let Some(key) = running.iter().find_map(|settings| key_of(settings, vip)) {
-                *name = key;
-            }
+        if let Some(key) = name.parse().map_or_else(|_| key_of_entry(name), key_of_vip) {
+            key.clone_into(name);
         }
     }
     resolved

@@ -15,6 +15,11 @@ pub(crate) trait Named {
     /// Returns the trigger key.
     fn key(&self) -> &str;
 
+    /// Returns the group's name under `groups:` in its config file, if that is known.
+    fn entry(&self) -> Option<&str> {
+        None
+    }
+
     /// Returns whether the group is known to have this VIP.
     fn has_vip(&self, vip: IpAddr) -> bool;
 }
@@ -22,6 +27,10 @@ pub(crate) trait Named {
 impl Named for Arc<Group> {
     fn key(&self) -> &str {
         self.name()
+    }
+
+    fn entry(&self) -> Option<&str> {
+        self.entry.as_deref()
     }
 
     fn has_vip(&self, vip: IpAddr) -> bool {
@@ -41,7 +50,7 @@ impl Named for String {
 }
 
 /// Returns the groups that match one of `names`, or all groups if `names` is empty. A name is a
-/// trigger key, a VIP or, failing those, the last path segments of a trigger key.
+/// trigger key, a VIP or, failing those, an entry's name or the last path segments of a trigger key.
 ///
 /// # Errors
 ///
@@ -54,7 +63,8 @@ pub(super) fn named<'a, G: Named>(groups: &'a [G], names: &[String]) -> Result<V
             |group: &&G| group.key() == name || vip.is_some_and(|vip| group.has_vip(vip));
         let mut keys = Vec::from_iter(groups.iter().filter(is_exact).map(G::key));
         if keys.is_empty() {
-            keys.extend(groups.iter().map(G::key).filter(|key| key.ends_with(&end)));
+            let is_short = |group: &&G| group.entry() == Some(name) || group.key().ends_with(&end);
+            keys.extend(groups.iter().filter(is_short).map(G::key));
         }
         if keys.is_empty() {
             return Err(unknown(&Vec::from_iter(groups.iter().map(G::key)), name));

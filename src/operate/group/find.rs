@@ -11,6 +11,10 @@ impl Named for GroupView {
         &self.group
     }
 
+    fn entry(&self) -> Option<&str> {
+        self.entry.as_deref()
+    }
+
     fn has_vip(&self, vip: IpAddr) -> bool {
         self.addresses.contains(&vip)
     }

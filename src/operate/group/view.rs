@@ -28,6 +28,9 @@ pub struct GroupsReport {
 pub struct GroupView {
     /// The trigger key.
     pub group: String,
+    /// The group's name under `groups:` in its config file.
+    #[serde(skip)]
+    pub entry: Option<String>,
     /// The group's VIPs, taken from the local daemon's report or from the config file. Empty if
     /// neither lists any.
     #[serde(skip_serializing_if = "Vec::is_empty")]

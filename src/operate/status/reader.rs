@@ -209,6 +209,14 @@ impl<'a> StatusReader<'a> {
         let has_single_verdict = is_follower || unreadable_configuration.is_some();
         let is_served = if is_follower { follows } else { leads };
         let has_hidden_failure = has_single_verdict && !groups.iter().all(is_served);
+        let configured = store.iter().flat_map(|store| &store.config.groups);
+        for group in
+            configured.filter(|group| group.entry.iter().any(|own| self.names.contains(own)))
+        {
+            for view in groups.iter_mut().filter(|view| view.group == group.name()) {
+                view.entry.clone_from(&group.entry);
+            }
+        }
         let found = keep_named(&mut groups, self.names).map_err(|why| {
             groups.clear();
             self.no_such_group(why, failure.as_ref())

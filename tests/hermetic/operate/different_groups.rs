@@ -5,7 +5,7 @@ use std::time::UNIX_EPOCH;
 use serde_json::Value;
 
 use super::consul::{Consul, Content};
-use super::{code_and_output, config_dir};
+use super::{code_and_output, config_dir, led, write};
 
 const GROUPS: [&str; 3] = ["vip/a", "vip/b", "vip/c"];
 
@@ -68,4 +68,23 @@ fn switchover_of_all_groups_skips_those_of_which_the_host_is_a_witness() {
         "{text}"
     );
     assert_eq!(consul.changes(), [""; 0]);
+}
+
+#[test]
+fn entry_is_selected_by_its_name_whatever_its_trigger_key() {
+    let (consul, directory) = (Consul::with(led(&["vip/a", "pg/leader"])), config_dir([]));
+    let text = "dcs-type: consul\ntrigger-key: vip/a\n\
+        vip-elector: {groups: {db: {trigger-key: pg/leader}}}\n";
+    write(directory.path(), "a", text);
+    for words in [
+        &["status", "db"][..],
+        &["history", "db"],
+        &["switchover", "web2", "db"],
+    ] {
+        let (_, text) = code_and_output(&consul.run(directory.path(), words));
+        assert!(
+            text.contains("pg/leader") && !text.contains("vip/a"),
+            "{text}"
+        );
+    }
 }

@@ -25,6 +25,7 @@ fn rebalance_never_moves_vip_to_an_unhealthy_or_lower_priority_host() {
         ..host("web5", HostRole::Candidate, 9)
     };
     let view = GroupView {
+        entry: None,
         group: "vip/web".to_owned(),
         addresses: Vec::new(),
         leader: Some("web1".to_owned()),

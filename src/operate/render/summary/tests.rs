@@ -29,6 +29,7 @@ fn group(number: usize) -> GroupView {
     let (leader, other) = [("web1", "web2"), ("web2", "web1")][number % 2];
     GroupView {
         group: format!("vip/{number:03}"),
+        entry: None,
         addresses: Vec::new(),
         leader: Some(leader.to_owned()),
         lock: Lock::Held,
