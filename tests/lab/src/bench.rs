@@ -95,7 +95,8 @@ pub(super) struct Arguments {
     #[arg(long)]
     ipv6: bool,
     /// Measure one process with this many groups instead, each number in a cluster of its own; with
-    /// --peers also a process for each group, and keepalived [without numbers: 1 to 10,000 groups on 3 to
+    /// --peers also a process for each group, and keepalived. With --init, compare one group with this many in one
+    /// file, and with --rest also with a daemon for each [without numbers: 1 to 10,000 groups on 3 to
     /// 30 hosts, with one Consul server]
     #[arg(
         long,
@@ -135,7 +136,7 @@ pub(super) struct Arguments {
     scenes: Vec<Scene>,
     /// Compare a cluster from `vip-elector init` with keepalived instead, under the faults in
     /// --rows. etcd's data is in --out, which should be on a real disk
-    #[arg(long, conflicts_with_all = ["slow_runs", "store", "faults", "peers", "weight", "pauses", "clients", "ipv6", "groups", "patroni", "light", "within", "with"])]
+    #[arg(long, conflicts_with_all = ["slow_runs", "store", "faults", "peers", "weight", "pauses", "clients", "ipv6", "shared", "commands", "patroni", "light", "within", "with"])]
     init: bool,
     /// Which faults to inject with --init [default: all]
     #[arg(
@@ -204,6 +205,9 @@ How fast a thousand connections follow a planned move (5 minutes):
   cargo lab bench --patroni
 A cluster from `vip-elector init`, compared with keepalived (25 minutes):
   cargo lab bench --init --runs 10
+Four groups in one file, compared with one group; and while idle, also with four daemons (3 minutes):
+  cargo lab bench --init --groups 4 --runs 3
+  cargo lab bench --init --groups 4 --rest 2
 Memory, processor time and requests:
   cargo lab bench --runs 0 --weight --peers
 Many groups and hosts (half an hour; with --peers an hour), into groups.json and groups.md:

@@ -2,6 +2,7 @@
 //! `join` with a keepalived pair, either under faults or while idle.
 
 mod contender;
+mod groups;
 mod play;
 mod rest;
 mod results;
@@ -13,8 +14,10 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::mpsc;
 use std::time::Duration;
 
+use anyhow::Context;
 use clap::ValueEnum;
 use contender::Contender;
+use groups::Groups;
 use play::Play;
 use results::{Cost, Results};
 pub(super) use row::Row;
@@ -23,6 +26,7 @@ use vip_lab::{parts, runner, sandbox};
 
 use super::stack::{PROBE_INTERVAL, Programs, Stack};
 use super::{Arguments, machine, record, table};
+use crate::private::Service;
 use crate::screen::Screen;
 use crate::table::milliseconds;
 
@@ -45,7 +49,7 @@ pub(super) fn run(
     out: &Path,
     screen: Screen,
 ) -> anyhow::Result<bool> {
-    let contenders = contenders(&arguments.stacks, programs, screen)?;
+    let contenders = contenders(&arguments.stacks, &groups(arguments)?, programs, screen)?;
     let machine = machine::look(&[parts::etcd()?], programs);
     let logs = tempfile::Builder::new()
         .prefix("init-")
@@ -55,8 +59,12 @@ pub(super) fn run(
     sandbox::enter()?;
     let stalls = Stalls::watch()?;
     let ((mut lines, good), notes, sites, rhythm) = if let Some(minutes) = arguments.rest {
-        let found = rest::run(&contenders, minutes, &logs, screen);
-        (found, rest::NOTES, 1, PROBE_INTERVAL)
+        let (service, rhythm) = match arguments.groups {
+            Some(_) => (Service::Checked, Probe::CONNECT_INTERVAL),
+            None => (Service::Datagrams(PROBE_INTERVAL), PROBE_INTERVAL),
+        };
+        let found = rest::run(&contenders, service, minutes, &logs, screen);
+        (found, rest::NOTES, 1, rhythm)
     } else {
         // Raise the priority, so that the steps of a fault stay on schedule however busy the
         // parallel clusters are.
@@ -87,13 +95,40 @@ pub(super) fn run(
     Ok(good)
 }
 
-/// Returns the programs that were `named`, or else all that are installed.
+/// Returns the arrangements of groups to compare, or nothing without `--groups`.
+fn groups(arguments: &Arguments) -> anyhow::Result<Vec<Groups>> {
+    let Some(counts) = &arguments.groups else {
+        return Ok(Vec::new());
+    };
+    let wrong = || {
+        format!(
+            "with --init, give --groups numbers of up to {}",
+            groups::MOST
+        )
+    };
+    counts.first().with_context(wrong)?;
+    let mut all = vec![Groups::ONE];
+    for count in counts.iter().filter(|count| **count > 1) {
+        let count = u8::try_from(*count)
+            .ok()
+            .filter(|count| *count <= groups::MOST);
+        let count = count.with_context(wrong)?;
+        all.push(Groups::InOneFile(count));
+        all.extend(arguments.rest.map(|_| Groups::DaemonForEach(count)));
+    }
+    Ok(all)
+}
+
+/// Returns the programs that were `named`. The default is vip-elector alone if `groups` are
+/// compared, and else all that are installed.
 fn contenders(
     named: &[Stack],
+    groups: &[Groups],
     programs: &Programs,
     screen: Screen,
 ) -> anyhow::Result<Vec<Contender>> {
     let stacks: &[Stack] = match (named, &programs.keepalived) {
+        ([], _) if !groups.is_empty() => &[Stack::Ours],
         ([], Ok(_)) => &[Stack::Ours, Stack::Keepalived, Stack::KeepalivedFast],
         ([], Err(why)) => {
             screen.bad(&format!("skipping keepalived: {why}"));
@@ -101,7 +136,9 @@ fn contenders(
         }
         (named, _) => named,
     };
-    let each = stacks.iter().map(|stack| Contender::of(*stack, programs));
+    let each = stacks
+        .iter()
+        .map(|stack| Contender::of(*stack, groups, programs));
     Ok(Vec::from_iter(
         each.collect::<anyhow::Result<Vec<_>>>()?
             .into_iter()

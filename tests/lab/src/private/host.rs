@@ -48,6 +48,9 @@ pub(crate) struct Host {
     pub(crate) root: PathBuf,
     cables: Vec<Cable>,
     daemon: Option<Process>,
+    /// The config files of further daemons, which run as `vip-elector@NAME` would.
+    further_files: Vec<PathBuf>,
+    further_daemons: Vec<Process>,
     etcd: Option<Process>,
 }
 
@@ -82,6 +85,8 @@ impl Host {
             namespace,
             root: folder.join(name),
             daemon: None,
+            further_files: Vec::new(),
+            further_daemons: Vec::new(),
             etcd: None,
         })
     }
@@ -119,10 +124,18 @@ impl Host {
     pub(crate) fn boot(&mut self, software: &Software, logs: &Path) -> anyhow::Result<()> {
         fs::create_dir_all(self.runtime())?;
         self.cables.iter().try_for_each(|cable| cable.port.up())?;
-        if let Software::Ours { etcd, .. } = software {
+        if let Software::Ours { daemon, etcd } = software {
             let mut etcd = self.favoured(etcd);
             self.add_etcd_variables(&mut etcd);
             self.etcd = Some(self.start(etcd, logs, "etcd")?);
+            for file in &self.further_files {
+                let runtime = self.runtime().join(file.file_stem().unwrap_or_default());
+                fs::create_dir_all(&runtime)?;
+                let mut command = self.daemon_command(daemon, file);
+                command.env("RUNTIME_DIRECTORY", runtime);
+                let process = self.start(command, logs, "further-daemons")?;
+                self.further_daemons.push(process);
+            }
         }
         self.start_daemon(software, logs)
     }
@@ -178,9 +191,7 @@ impl Host {
     fn start_daemon(&mut self, software: &Software, logs: &Path) -> anyhow::Result<()> {
         let daemon = match software {
             Software::Ours { daemon, .. } => {
-                let mut daemon = self.favoured(daemon);
-                daemon.arg("--config").arg(self.root.join(CONFIGURATION));
-                daemon
+                self.daemon_command(daemon, &self.root.join(CONFIGURATION))
             }
             Software::Keepalived {
                 program,
@@ -203,6 +214,12 @@ impl Host {
         Ok(())
     }
 
+    fn daemon_command(&self, daemon: &Path, file: &Path) -> Command {
+        let mut command = self.favoured(daemon);
+        command.arg("--config").arg(file);
+        command
+    }
+
     /// Takes the carrier away from all of the machine's interfaces.
     pub(crate) fn unplug(&self) -> anyhow::Result<()> {
         // Unplug etcd's network first. Otherwise the daemon would use it to hand over when it loses
@@ -218,6 +235,7 @@ impl Host {
     pub(crate) fn crash(&mut self) -> anyhow::Result<()> {
         self.unplug()?;
         (self.daemon, self.etcd) = (None, None);
+        self.further_daemons.clear();
         for Cable {
             interface, address, ..
         } in &self.cables
@@ -269,6 +287,20 @@ impl Host {
         Ok(fs::write(file, format!("{text}  {option}: {value}\n"))?)
     }
 
+    /// Adds a daemon that starts at the next boot. Its file `NAME.yml` is the result of applying
+    /// `edit` to the config file that `join` wrote.
+    pub(crate) fn add_daemon(
+        &mut self,
+        name: &str,
+        edit: impl Fn(&str) -> String,
+    ) -> anyhow::Result<()> {
+        let first = self.root.join(CONFIGURATION);
+        let file = first.with_file_name(format!("{name}.yml"));
+        fs::write(&file, edit(&fs::read_to_string(first)?))?;
+        self.further_files.push(file);
+        Ok(())
+    }
+
     /// Removes these options from the config file that `join` wrote.
     pub(crate) fn unconfigure(&self, options: &[&str]) -> anyhow::Result<()> {
         let file = self.root.join(CONFIGURATION);
@@ -318,16 +350,12 @@ impl Host {
         self.start(strace, logs, "strace")
     }
 
-    /// Returns the processor time that its daemon and its etcd have each used, in seconds.
-    pub(crate) fn processor_seconds(&self) -> [f64; 2] {
-        [&self.daemon, &self.etcd].map(|process| {
-            let usage = process
-                .as_ref()
-                .map(|process| vip_lab::usage::usage(&[process.id()]));
-            usage
-                .and_then(Result::ok)
-                .map_or(0.0, |usage| usage.own_seconds)
-        })
+    /// Returns the process IDs of its daemons.
+    pub(crate) fn daemon_ids(&self) -> impl Iterator<Item = u32> {
+        self.daemon
+            .iter()
+            .chain(&self.further_daemons)
+            .map(Process::id)
     }
 
     pub(crate) fn console(&self) -> Console {

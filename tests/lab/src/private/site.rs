@@ -1,5 +1,6 @@
 //! Driver: the machines of a site on switches of their own, with a client and the observers.
 
+use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
@@ -31,12 +32,15 @@ const SETTLE_LIMIT: Duration = Duration::from_secs(60);
 /// clusters.
 const POLL_PAUSE: Duration = Duration::from_millis(500);
 
-type Edit<'a> = &'a dyn Fn(&[Host]) -> anyhow::Result<()>;
+type Edit<'a> = &'a dyn Fn(&mut [Host]) -> anyhow::Result<()>;
 
 /// A test cluster of two hosts, plus a witness if it runs vip-elector.
 pub(crate) struct Site {
     pub(crate) hosts: Vec<Host>,
     pub(crate) probe: Probe,
+    /// The VIPs of further groups, each with its client.
+    further_groups: Vec<(Ipv4Addr, Probe)>,
+    service: Service,
     software: Software,
     addresses: Addresses,
     pub(crate) logs: PathBuf,
@@ -93,7 +97,7 @@ impl Site {
                 flags,
                 &files.path().join("init"),
             )?;
-            edit(&hosts)?;
+            edit(&mut hosts)?;
         }
         let gateway = || add_gateway(&format!("gateway{suffix}"), &networks[0]);
         let gateway = layout.has_gateway.then(gateway).transpose()?;
@@ -110,10 +114,9 @@ impl Site {
                 .map(serve)
                 .collect::<Result<_, _>>()?,
             hosts,
-            probe: match layout.service {
-                Service::Datagrams(interval) => Probe::start(&client, VIP, interval)?,
-                Service::Checked | Service::StartedByHook => Probe::connecting(&client, VIP)?,
-            },
+            probe: start_probe(&client, VIP, layout.service)?,
+            further_groups: Vec::new(),
+            service: layout.service,
             software: software.clone(),
             addresses: Addresses::watch(&namespaces)?,
             logs: logs.to_owned(),
@@ -125,6 +128,40 @@ impl Site {
         (0..site.hosts.len()).try_for_each(|host| site.boot(host))?;
         site.settle()?;
         Ok(site)
+    }
+
+    /// Starts a client for the VIP of each further group, and waits until all are served.
+    pub(crate) fn watch_groups(
+        &mut self,
+        vips: impl Iterator<Item = Ipv4Addr>,
+    ) -> anyhow::Result<()> {
+        for vip in vips {
+            let probe = start_probe(&self.client, vip, self.service)?;
+            self.further_groups.push((vip, probe));
+        }
+        self.settle()
+    }
+
+    /// Returns the VIP of each group, with its client.
+    pub(crate) fn groups(&self) -> impl Iterator<Item = (Ipv4Addr, &Probe)> {
+        let further = self.further_groups.iter().map(|(vip, probe)| (*vip, probe));
+        [(VIP, &self.probe)].into_iter().chain(further)
+    }
+
+    /// Returns whether the host with this index leads every group.
+    pub(crate) fn leads_all(&self, host: usize) -> bool {
+        self.groups()
+            .all(|(vip, _)| self.holder(vip).ok() == Some(host))
+    }
+
+    /// Moves all groups to the host with this index, and waits until the site is ready again.
+    pub(crate) fn gather(&self, host: usize) -> anyhow::Result<()> {
+        if let (Software::Ours { daemon, .. }, false) = (&self.software, self.leads_all(host)) {
+            let host = &self.hosts[host];
+            output(&mut host.console().operate(daemon, &["switchover", host.name()]))?;
+            self.settle()?;
+        }
+        Ok(())
     }
 
     /// Returns the names of the two hosts that can lead.
@@ -151,12 +188,16 @@ impl Site {
         self.hosts[host].shut_down(&self.software, &self.logs)
     }
 
-    /// Waits until exactly one host has the VIP and answers, and every machine's verdict is
+    /// Waits until exactly one host has each VIP and answers, and every machine's verdict is
     /// `ready`.
     pub(crate) fn settle(&self) -> anyhow::Result<()> {
         retry_until("the site to be ready", || {
-            self.leader()?;
-            self.probe.now().context("the address does not answer")?;
+            for (vip, probe) in self.groups() {
+                self.holder(vip)?;
+                probe
+                    .now()
+                    .with_context(|| format!("{vip} does not answer"))?;
+            }
             match &self.software {
                 Software::Ours { daemon, .. } => {
                     self.hosts.iter().try_for_each(|host| host.check(daemon))
@@ -168,12 +209,16 @@ impl Site {
 
     /// Returns the index of the host that has the VIP. Fails unless exactly one has it.
     pub(crate) fn leader(&self) -> anyhow::Result<usize> {
-        let holders = self.addresses.holders(VIP.into());
+        self.holder(VIP)
+    }
+
+    fn holder(&self, vip: Ipv4Addr) -> anyhow::Result<usize> {
+        let holders = self.addresses.holders(vip.into());
         let alone = |host: &Host| matches!(&*holders, [one] if **one == *host.name());
         self.hosts
             .iter()
             .position(alone)
-            .with_context(|| format!("the address is on {holders:?}"))
+            .with_context(|| format!("{vip} is on {holders:?}"))
     }
 
     /// Returns the index of the host with etcd's Raft leader, and the Raft term.
@@ -215,7 +260,12 @@ impl Site {
 
     /// Returns the periods during which each host had the VIP.
     pub(crate) fn tenures(&self) -> anyhow::Result<Vec<Span>> {
-        Ok(measure::tenures(&self.addresses.events()?, VIP.into()))
+        self.tenures_of(VIP)
+    }
+
+    /// Returns the periods during which each host had the VIP of any one group.
+    pub(crate) fn tenures_of(&self, vip: Ipv4Addr) -> anyhow::Result<Vec<Span>> {
+        Ok(measure::tenures(&self.addresses.events()?, vip.into()))
     }
 
     /// Returns a log of when each host got or lost the VIP, sorted by time.
@@ -254,6 +304,13 @@ fn install(
     }
     output(init.arg("--output").arg(folder))?;
     hosts.iter().try_for_each(|host| host.join(daemon, folder))
+}
+
+fn start_probe(client: &Namespace, vip: Ipv4Addr, service: Service) -> anyhow::Result<Probe> {
+    Ok(match service {
+        Service::Datagrams(interval) => Probe::start(client, vip, interval)?,
+        Service::Checked | Service::StartedByHook => Probe::connecting(client, vip)?,
+    })
 }
 
 fn add_gateway(name: &str, network: &Network) -> anyhow::Result<Namespace> {

@@ -13,6 +13,8 @@ pub struct Usage {
     pub resident_kib: u64,
     /// The proportional set size (PSS), in KiB, which divides shared memory among its processes.
     pub proportional_kib: u64,
+    /// Resident memory that no file backs, such as the heap and the stacks, in KiB.
+    pub private_kib: u64,
     /// The largest resident memory so far, in KiB.
     pub peak_kib: u64,
     /// The number of threads.
@@ -45,6 +47,7 @@ pub fn usage(groups: &[u32]) -> io::Result<Usage> {
             // If a process has dropped privileges, only root of the real machine may read this.
             let maps = read(&path, "smaps_rollup").unwrap_or_default();
             sum.proportional_kib += kib(&maps, "Pss");
+            sum.private_kib += kib(&status, "RssAnon");
             sum.peak_kib += kib(&status, "VmHWM");
             sum.threads += stat.threads;
             sum.files += fs::read_dir(path.join("fd")).map_or(0, Iterator::count);

@@ -8,6 +8,7 @@ use vip_lab::cluster::VIP;
 use vip_lab::observer::Greeter;
 use vip_lab::parts;
 
+use super::groups::Groups;
 use super::row::Row;
 use crate::bench::keepalived::{Adverts, Instance};
 use crate::bench::script;
@@ -20,7 +21,7 @@ pub(super) const PRINTER: u8 = 101;
 
 /// A program that is measured.
 pub(super) enum Contender {
-    Ours(Software, LockDelay),
+    Ours(Software, LockDelay, Groups),
     Keepalived(PathBuf, Adverts),
 }
 
@@ -32,7 +33,13 @@ pub(super) enum LockDelay {
 }
 
 impl Contender {
-    pub(super) fn of(stack: Stack, programs: &Programs) -> anyhow::Result<Vec<Self>> {
+    /// Returns the variants of `stack`. vip-elector gets one for each of `groups`, or one for each
+    /// lock-delay if `groups` is empty.
+    pub(super) fn of(
+        stack: Stack,
+        groups: &[Groups],
+        programs: &Programs,
+    ) -> anyhow::Result<Vec<Self>> {
         let keepalived = || programs.keepalived.clone().map_err(anyhow::Error::msg);
         Ok(match stack {
             Stack::Ours | Stack::OursEtcd => {
@@ -40,10 +47,16 @@ impl Contender {
                     daemon: programs.daemon.clone(),
                     etcd: parts::etcd()?,
                 };
-                let delays = [LockDelay::OfNewSite, LockDelay::Unset];
-                delays
-                    .map(|delay| Self::Ours(software.clone(), delay))
-                    .into()
+                let ours = |delay, groups| Self::Ours(software.clone(), delay, groups);
+                match groups {
+                    [] => [LockDelay::OfNewSite, LockDelay::Unset]
+                        .map(|delay| ours(delay, Groups::ONE))
+                        .into(),
+                    _ => groups
+                        .iter()
+                        .map(|groups| ours(LockDelay::OfNewSite, *groups))
+                        .collect(),
+                }
             }
             Stack::Keepalived => vec![Self::Keepalived(keepalived()?, Adverts::Default)],
             Stack::KeepalivedFast => vec![Self::Keepalived(keepalived()?, Adverts::Fast)],
@@ -58,13 +71,21 @@ impl Contender {
         })
     }
 
-    pub(super) fn name(&self) -> &'static str {
-        match self {
-            Self::Ours(_, LockDelay::OfNewSite) => "vip-elector",
-            Self::Ours(_, LockDelay::Unset) => "vip-elector-unset",
+    pub(super) fn name(&self) -> String {
+        let program = match self {
+            Self::Ours(_, LockDelay::OfNewSite, _) => "vip-elector",
+            Self::Ours(_, LockDelay::Unset, _) => "vip-elector-unset",
             Self::Keepalived(_, Adverts::Default) => "keepalived",
             Self::Keepalived(_, Adverts::Fast) => "keepalived-fast",
             Self::Keepalived(_, Adverts::Fastest) => "keepalived-fastest",
+        };
+        format!("{program}{}", self.groups().suffix())
+    }
+
+    fn groups(&self) -> Groups {
+        match self {
+            Self::Ours(.., groups) => *groups,
+            Self::Keepalived(..) => Groups::ONE,
         }
     }
 
@@ -99,10 +120,10 @@ impl Contender {
             flags.push(format!("--health-command={check}"));
         }
         let reclaims = row == Some(Row::PreferredStalls);
-        let edit = |hosts: &[Host]| {
+        let edit = |hosts: &mut [Host]| {
             for host in hosts
                 .iter()
-                .filter(|_| matches!(self, Self::Ours(_, LockDelay::Unset)))
+                .filter(|_| matches!(self, Self::Ours(_, LockDelay::Unset, _)))
             {
                 host.unconfigure(&["lock-delay", "peer-interval", "liveness-ttl"])?;
             }
@@ -110,10 +131,13 @@ impl Contender {
                 hosts[0].configure("priority", "100")?;
                 hosts[0].configure("reclaim-after", "0s")?;
             }
-            Ok(())
+            let preferred = prefers.then_some(check.as_str());
+            hosts
+                .iter_mut()
+                .try_for_each(|host| self.groups().configure(host, preferred))
         };
         let software = match self {
-            Self::Ours(software, _) => software.clone(),
+            Self::Ours(software, ..) => software.clone(),
             Self::Keepalived(program, adverts) => Software::Keepalived {
                 program: program.clone(),
                 configuration: Instance {
@@ -126,7 +150,9 @@ impl Contender {
                 .configuration(),
             },
         };
-        Site::start_with(&suffix, &software, layout, (&flags, &edit), logs, logs)
+        let mut site = Site::start_with(&suffix, &software, layout, (&flags, &edit), logs, logs)?;
+        site.watch_groups(self.groups().further_vips())?;
+        Ok(site)
     }
 }
 

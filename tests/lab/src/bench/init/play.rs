@@ -2,15 +2,16 @@
 
 use std::collections::BTreeSet;
 use std::fs;
+use std::net::Ipv4Addr;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use anyhow::{bail, ensure};
+use anyhow::{Context, bail, ensure};
 use nix::sys::signal::Signal;
 use vip_lab::cluster::VIP;
 use vip_lab::netns::Namespace;
 use vip_lab::observer::measure::{self, Span};
-use vip_lab::observer::{Clients, RollCall};
+use vip_lab::observer::{Clients, Probe, RollCall};
 use vip_lab::process::Process;
 
 use super::contender::{PRINTER, failure_file};
@@ -74,7 +75,7 @@ impl Play {
         }
         if row == Row::PreferredStalls {
             retry_until("the preferred host to lead", || {
-                ensure!(self.site.leader()? == 0, "the other one leads");
+                ensure!(self.site.leads_all(0), "the other one leads");
                 Ok(())
             })?;
         }
@@ -129,23 +130,39 @@ impl Play {
             self.site.settle()?;
         }
         let window = start..Instant::now();
-        let silences = self.site.probe.silences(window.clone());
-        let answers = self.site.probe.answers();
-        let moves = answers.windows(2);
-        let moves = moves.filter(|pair| pair[1].at > start && pair[0].by != pair[1].by);
-        let holder = answers.last().map(|answer| &*answer.by);
-        let tenures = match roll_call {
-            Some(roll_call) => roll_call.answering(VIP.into()),
-            None => self.site.tenures()?,
+        let cost = |(vip, probe): (Ipv4Addr, &Probe)| {
+            let silences = probe.silences(window.clone());
+            let answers = probe.answers();
+            let moves = answers.windows(2);
+            let moves = moves.filter(|pair| pair[1].at > start && pair[0].by != pair[1].by);
+            let holder = answers.last().map(|answer| &*answer.by);
+            let tenures = match &roll_call {
+                Some(roll_call) => roll_call.answering(vip.into()),
+                None => self.site.tenures_of(vip)?,
+            };
+            ensure!(!tenures.is_empty(), "no host had {vip}");
+            Ok(Cost {
+                broken: if vip == VIP {
+                    broken(&clients, holder)
+                } else {
+                    0
+                },
+                without_service: is_served
+                    .then(|| silences.iter().map(|silence| silence.length).sum()),
+                moves: moves.count(),
+                two_holders: measure::overlap(&tenures, &self.dead, window.clone()),
+                etcd_mib,
+            })
         };
-        ensure!(!tenures.is_empty(), "no host had the VIP");
-        Ok(Cost {
-            broken: broken(&clients, holder),
-            without_service: is_served.then(|| silences.iter().map(|silence| silence.length).sum()),
-            moves: moves.count(),
-            two_holders: measure::overlap(&tenures, &self.dead, window),
-            etcd_mib,
-        })
+        let costs = self
+            .site
+            .groups()
+            .map(cost)
+            .collect::<Result<Vec<_>, _>>()?;
+        costs
+            .into_iter()
+            .reduce(Cost::worse)
+            .context("the site has no group")
     }
 
     /// Starts pinging the VIP on each host if the scenario pauses a leader. A paused leader keeps a
@@ -153,16 +170,18 @@ impl Play {
     fn roll_call(&self, row: Row) -> anyhow::Result<Option<RollCall>> {
         let pauses = [Row::LeaderPauses, Row::AllPause, Row::PreferredStalls].contains(&row);
         let hosts = Vec::from_iter(self.site.hosts.iter().filter_map(Host::client_port));
-        let started = pauses.then(|| RollCall::start(&hosts, [VIP.into()]));
+        let vips = self.site.groups().map(|(vip, _)| vip.into());
+        let started = pauses.then(|| RollCall::start(&hosts, vips));
         Ok(started.transpose()?)
     }
 
     /// Moves etcd's Raft leader to the host with the role `raft_leader`, waits for the cluster to
-    /// be stable, and returns the index of the host with the VIP.
+    /// be stable, and returns the index of the host that leads all groups.
     fn aim(&self, raft_leader: Role, phase: Duration) -> anyhow::Result<usize> {
         let site = &self.site;
         for _ in 0..5 {
             let leader = site.leader()?;
+            site.gather(leader)?;
             let wanted = self.has_witness().then_some(match raft_leader {
                 Role::Leader => leader,
                 Role::Standby => 1 - leader,
@@ -173,7 +192,7 @@ impl Play {
             }
             sleep(CALM + phase);
             let in_place = wanted.is_none() || wanted == Some(site.raft_leader()?.0);
-            if in_place && site.leader().ok() == Some(leader) {
+            if in_place && site.leads_all(leader) {
                 return Ok(leader);
             }
             site.settle()?;
@@ -288,18 +307,21 @@ impl Play {
         self.site.boot(host)
     }
 
-    /// Returns whether the client is served again in time.
+    /// Returns whether the clients of all groups are served again in time.
     fn wait_for_service(&self) -> bool {
-        let (start, probe) = (Instant::now(), &self.site.probe);
+        let start = Instant::now();
+        let probes = || self.site.groups().map(|(_, probe)| probe);
         sleep(SHORTEST_WATCH);
         while start.elapsed() < FAILOVER_LIMIT {
             let now = Instant::now();
-            if probe.now().is_some() && probe.silences(now - STEADY_SERVICE..now).is_empty() {
+            if probes().all(|probe| {
+                probe.now().is_some() && probe.silences(now - STEADY_SERVICE..now).is_empty()
+            }) {
                 return true;
             }
             sleep(POLL_PAUSE);
         }
-        probe.now().is_some()
+        probes().all(|probe| probe.now().is_some())
     }
 }
 

@@ -4,14 +4,14 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use vip_lab::observer::measure;
+use vip_lab::usage::{Usage, usage};
 
 use super::contender::Contender;
-use crate::bench::stack::PROBE_INTERVAL;
 use crate::private::{Host, Layout, Service, Site};
 use crate::screen::Screen;
 use crate::table::{align, milliseconds};
 
-const HEADINGS: [&str; 10] = [
+const HEADINGS: [&str; 11] = [
     "program",
     "minutes",
     "moves",
@@ -22,22 +22,24 @@ const HEADINGS: [&str; 10] = [
     "at the end",
     "daemons' s/min",
     "etcd's s/min",
+    "daemons' KiB",
 ];
 
 pub(super) const NOTES: &str =
-    "Moves: how often a host lost the VIP, even if it got it back. No program checks a service.
-Processor time is the sum of all machines.";
+    "Moves: how often a host lost the VIP, even if it got it back. Only with --groups does vip-elector check a service: one port for each group.
+Processor time and the daemons' private memory (RssAnon) are the sums of all machines.";
 
 /// Runs the idle test. Returns the result table, and whether all measurements succeeded and
 /// vip-elector's VIP never moved.
 pub(super) fn run(
     contenders: &[Contender],
+    service: Service,
     minutes: u32,
     logs: &Path,
     screen: Screen,
 ) -> (Vec<String>, bool) {
     let rest = &|number, contender: &Contender| {
-        let layout = Layout::plain(Service::Datagrams(PROBE_INTERVAL));
+        let layout = Layout::plain(service);
         contender
             .start(number, None, layout, logs)
             .and_then(|site| watch(contender, &site, minutes, screen))
@@ -62,14 +64,16 @@ fn watch(
     site: &Site,
     minutes: u32,
     screen: Screen,
-) -> anyhow::Result<([String; 10], bool)> {
+) -> anyhow::Result<([String; 11], bool)> {
     let raft = || contender.is_ours().then(|| site.raft_leader()).transpose();
     let memory = || site.etcd_peak().map(|mib| format!("{mib} MiB"));
     let (first_raft, first_memory) = (raft()?, memory());
     screen.note(&format!("{} rests for {minutes} min", contender.name()));
-    let used = || {
-        let each = site.hosts.iter().map(Host::processor_seconds);
-        each.fold([0.0; 2], |sum, one| [sum[0] + one[0], sum[1] + one[1]])
+    let used = || -> [Usage; 2] {
+        let daemons = Vec::from_iter(site.hosts.iter().flat_map(Host::daemon_ids));
+        let members = Vec::from_iter(site.hosts.iter().filter_map(Host::etcd_id));
+        // keepalived has no etcd.
+        [daemons, members].map(|ids| usage(&ids).unwrap_or_default())
     };
     let (start, used_before) = (Instant::now(), used());
     std::thread::sleep(Duration::from_secs(60) * minutes);
@@ -77,11 +81,20 @@ fn watch(
     let rate = |at: usize| {
         format!(
             "{:.2}",
-            (used_after[at] - used_before[at]) / f64::from(minutes)
+            (used_after[at].own_seconds - used_before[at].own_seconds) / f64::from(minutes)
         )
     };
-    let (window, tenures) = (start..Instant::now(), site.tenures()?);
-    let silences = site.probe.silences(window.clone());
+    let window = start..Instant::now();
+    let (mut silences, mut moves, mut overlap) = (Vec::new(), 0, Duration::ZERO);
+    for (vip, probe) in site.groups() {
+        let tenures = site.tenures_of(vip)?;
+        silences.extend(probe.silences(window.clone()));
+        moves += tenures
+            .iter()
+            .filter(|tenure| tenure.until > Some(start))
+            .count();
+        overlap = overlap.max(measure::overlap(&tenures, &[], window.clone()));
+    }
     for silence in &silences {
         let length = milliseconds(silence.length);
         screen.change(
@@ -89,17 +102,12 @@ fn watch(
             &format!("{}: no response for {length}", contender.name()),
         );
     }
-    let moves = tenures
-        .iter()
-        .filter(|tenure| tenure.until > Some(start))
-        .count();
-    let overlap = measure::overlap(&tenures, &[], window);
     site.settle()?;
     let elections = first_raft
         .zip(raft()?)
         .map(|((_, first), (_, last))| (last - first).to_string());
     let row = [
-        contender.name().to_owned(),
+        contender.name(),
         minutes.to_string(),
         moves.to_string(),
         milliseconds(measure::longest(&silences)),
@@ -109,6 +117,7 @@ fn watch(
         memory().unwrap_or_default(),
         rate(0),
         rate(1),
+        used_after[0].private_kib.to_string(),
     ];
     Ok((
         row,

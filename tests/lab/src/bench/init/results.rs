@@ -23,7 +23,8 @@ const HEADINGS: [&str; 10] = [
 
 pub(super) const NOTES: &str = "\
 Three numbers are the minimum, median and maximum. Without service: the sum of all times without an answer.
-No failover: the runs without service after 20 s. Broken: of 9 long connections. Errors: further runs, which could not be measured.";
+No failover: the runs without service after 20 s. Broken: of 9 long connections. Errors: further runs, which could not be measured.
+With several groups, one host leads them all, and each figure is that of the worst group. Only the first group has long connections.";
 
 /// The impact of one run's fault on the clients.
 #[derive(Clone, Copy, Debug)]
@@ -39,6 +40,18 @@ pub(super) struct Cost {
 }
 
 impl Cost {
+    /// Combines the costs of two groups in the same run, by taking the worse of each figure.
+    pub(super) fn worse(self, other: Self) -> Self {
+        let both = self.without_service.zip(other.without_service);
+        Self {
+            without_service: both.map(|(one, other)| one.max(other)),
+            moves: self.moves.max(other.moves),
+            broken: self.broken.max(other.broken),
+            two_holders: self.two_holders.max(other.two_holders),
+            etcd_mib: self.etcd_mib.max(other.etcd_mib),
+        }
+    }
+
     /// Returns whether the run had no split brain and the service recovered. Recovery is not
     /// required in the scenario in which etcd loses its quorum.
     pub(super) fn passes(&self, row: Row) -> bool {
@@ -60,10 +73,10 @@ impl Cost {
 /// The results of all runs, by scenario and program. `None` stands for a run that ended with an
 /// error.
 #[derive(Default)]
-pub(super) struct Results(BTreeMap<(Row, &'static str), Vec<Option<Cost>>>);
+pub(super) struct Results(BTreeMap<(Row, String), Vec<Option<Cost>>>);
 
 impl Results {
-    pub(super) fn add(&mut self, row: Row, program: &'static str, cost: Option<Cost>) {
+    pub(super) fn add(&mut self, row: Row, program: String, cost: Option<Cost>) {
         self.0.entry((row, program)).or_default().push(cost);
     }
 
@@ -132,6 +145,13 @@ mod tests {
         );
         assert_eq!(cells(&[never, never]), "2 | 0 | no failover | 2");
         assert_eq!(cells(&[None]), "0 | 1 |  | 0");
+    }
+
+    #[test]
+    fn run_with_several_groups_reports_slowest_group() {
+        let slowest = |one, other| cost(one).worse(cost(other)).without_service;
+        assert_eq!(slowest(Some(900), Some(2000)), Some(Duration::from_secs(2)));
+        assert_eq!(slowest(Some(900), None), None);
     }
 
     #[test]
