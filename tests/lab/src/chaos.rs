@@ -1,7 +1,9 @@
 //! Random faults in a real cluster, and what the observers measured of each.
 
+mod act;
 mod action;
 mod deck;
+mod entries;
 mod impact;
 mod kind;
 mod record;
@@ -10,7 +12,7 @@ mod script;
 mod stores;
 mod tally;
 
-pub use action::{FaultAction, LockChange};
+pub use action::{FaultAction, GroupOnHost, LockChange};
 pub use deck::{Deck, Fault, Target};
 pub use kind::Kind;
 pub use record::{Done, Record, Series};

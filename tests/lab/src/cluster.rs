@@ -21,6 +21,7 @@ mod promise;
 mod proxy;
 mod pulse;
 mod setup;
+mod shared_file;
 mod store;
 pub(crate) mod tasks;
 mod trial;
@@ -44,6 +45,7 @@ pub use program::Program;
 pub use proxy::{Proxy, ProxyFault};
 pub(crate) use setup::AGENT_PORT;
 pub use setup::{CHECK_ID, Setup, VIP};
+pub use shared_file::SharedFile;
 pub use store::{Store, StoreClient};
 pub(crate) use trial::AGAIN;
 pub use unit::Unit;
@@ -51,7 +53,7 @@ pub use unit::Unit;
 use self::command::OperatorCommand;
 use crate::netns::{self, Namespace};
 use crate::observer::measure::{self, Span};
-use crate::observer::{self, Addresses, Answer, Change, Probe, RollCall};
+use crate::observer::{self, AddressEvent, Addresses, Answer, Change, Probe, RollCall};
 use crate::time::{Timeout, until};
 
 /// How long a cluster may take to recover completely.
@@ -175,6 +177,8 @@ pub struct Cluster {
     /// check ignores them.
     provoked: Vec<(IpAddr, Span)>,
     groups: Vec<Group>,
+    /// The file that lists all groups; `None` if each group has its own file.
+    shared_file: Option<SharedFile>,
     /// An index into `probes`. It selects the group that methods about a single group refer to.
     selected_probe: usize,
     elects: bool,
@@ -342,14 +346,19 @@ impl Cluster {
 
     /// Returns how often a VIP was removed from a host within `window`.
     pub fn removals(&self, window: Range<Instant>) -> Result<usize, Error> {
+        Ok(self.removal_events(window)?.len())
+    }
+
+    /// Returns each removal of a VIP from a host within `window`.
+    pub fn removal_events(&self, window: Range<Instant>) -> Result<Vec<AddressEvent>, Error> {
         let ours: HashSet<IpAddr> = self.groups.iter().map(Group::address).collect();
-        let events = self.addresses.events()?;
-        let removals = events.iter().filter(|event| {
+        let mut events = self.addresses.events()?;
+        events.retain(|event| {
             event.change == Change::Gone
                 && window.contains(&event.at)
                 && ours.contains(&event.address)
         });
-        Ok(removals.count())
+        Ok(events)
     }
 
     /// Returns the longest time within `window` for which any probing client got no reply.
@@ -360,11 +369,16 @@ impl Cluster {
 
     /// Returns how long, within `window`, a client got no reply although the leader was healthy.
     ///
-    /// `hurt` lists the periods in which a host was faulty, and `excused` lists periods to ignore.
-    /// With several clients, the result is the maximum.
-    pub fn unavailable(&self, window: Range<Instant>, hurt: &[Span], excused: &[Span]) -> Duration {
-        let unavailable = |(_, probe): (_, &Probe)| {
-            measure::unavailable(&probe.silences(window.clone()), hurt, excused)
+    /// `hurt` returns the periods in which a host could not be expected to serve a VIP, and
+    /// `excused` lists periods to ignore. With several clients, the result is the maximum.
+    pub fn unavailable(
+        &self,
+        window: Range<Instant>,
+        hurt: impl Fn(IpAddr) -> Vec<Span>,
+        excused: &[Span],
+    ) -> Duration {
+        let unavailable = |(vip, probe): (_, &Probe)| {
+            measure::unavailable(&probe.silences(window.clone()), &hurt(vip), excused)
         };
         self.probes().map(unavailable).max().unwrap_or_default()
     }

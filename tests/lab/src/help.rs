@@ -18,6 +18,10 @@ The run also fails if a VIP stays on a host whose health check has failed or bee
 single fault, every host's verdict must be `ready`, and a crash or partition must not cause a longer \
 outage than that verdict predicts. docs/design/checks.md lists the known limits that fail a round.
 
+With --entries, a third of the faults make the checks of single groups fail, or add and remove an entry. \
+The run then also fails if such a fault moves another group, if the added entry gets no leader, or if its \
+VIP remains after the removal.
+
 Faults that this machine cannot inject are listed and skipped. Stalling the log's disk needs FUSE; \
 limiting the number of tasks needs root and cgroups.
 

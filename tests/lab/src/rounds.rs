@@ -12,7 +12,9 @@ use anyhow::{Context, bail};
 use sha2::{Digest, Sha256};
 use vip_lab::chaos::{self, Deck, Kind, Outcome, Record, Series, Verdicts, tally};
 use vip_lab::clock::Clock;
-use vip_lab::cluster::{Cluster, LOCAL_URL, Program, SETTLE_LIMIT, Setup, Store};
+use vip_lab::cluster::{
+    CHECK_ID, Cluster, LOCAL_URL, Program, SETTLE_LIMIT, Setup, SharedFile, Store,
+};
 use vip_lab::drill::CLIENTS;
 use vip_lab::process::Disk;
 use vip_lab::random::Random;
@@ -47,8 +49,12 @@ pub(super) struct Arguments {
     minutes: u64,
     /// Number of groups on each host, IPv4 and IPv6; a fault of a single group affects one of the
     /// ten groups that have clients
-    #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..=4000))]
+    #[arg(long, value_name = "N", default_value_t = 1, default_value_if("entries", "true", "4"), value_parser = clap::value_parser!(u16).range(1..=4000))]
     groups: u16,
+    /// List the groups in one file, each with its own health check, and add faults of single checks
+    /// and reloads that add and remove an entry [default then: --groups 4]
+    #[arg(long)]
+    entries: bool,
     /// The store to run on; the table lists the faults that do not apply to this store
     #[arg(long, value_enum, default_value_t)]
     pub(super) store: Store,
@@ -64,7 +70,7 @@ pub(super) struct Arguments {
     results: Option<PathBuf>,
     /// Run `vip-elector follow` alongside a real Patroni and PostgreSQL instead, with faults of the
     /// followers, Patroni, the hosts and the store; stop at the first round that fails
-    #[arg(long, conflicts_with_all = ["round", "only", "groups", "one_network", "results"])]
+    #[arg(long, conflicts_with_all = ["round", "only", "groups", "entries", "one_network", "results"])]
     pub(super) patroni: bool,
     /// Run this executable instead of building the daemon
     #[arg(long, value_name = "PATH")]
@@ -85,19 +91,23 @@ impl Arguments {
 
     /// Returns the parameters of the series, and the number of the first round.
     fn begin(&self, daemon: &Path, results: &Results) -> anyhow::Result<(Series, usize)> {
-        for kind in &self.only {
-            if let Some(reason) = kind.skip_reason_on(self.store) {
-                bail!("{kind:?} cannot be injected on {}: {reason}", self.store);
-            }
+        if self.entries && self.groups < 2 {
+            bail!("--entries needs at least two groups; raise --groups");
         }
         let mut series = Series {
             build: build(daemon)?,
             seed: self.seed.unwrap_or_else(clock),
             groups: self.groups,
+            entries: self.entries,
             networks: if self.one_network { 1 } else { 2 },
             store: self.store,
             only: self.only.clone(),
         };
+        for kind in &self.only {
+            if let Some(reason) = series.skip_reason(*kind) {
+                bail!("{kind:?} cannot be injected on {}: {reason}", self.store);
+            }
+        }
         let so_far = results.so_far(&series, self.seed.is_some());
         let (seed, done) = so_far.unwrap_or((series.seed, 0));
         series.seed = seed;
@@ -152,7 +162,8 @@ pub(super) fn run(
         .partition(|record| record.series.store == series.store);
     let mut rows = tally(&records);
     for row in &mut rows {
-        if let Some(reason) = row.kind.skip_reason_on(series.store) {
+        let was_dealt = row.of_leader.times + row.of_standby.times > 0;
+        if let Some(reason) = series.skip_reason(row.kind).filter(|_| !was_dealt) {
             row.impossible = Some(reason.to_owned());
         }
     }
@@ -249,8 +260,9 @@ fn run_series(
         screen.plain(&format!("logs and observations: {}", kept.display()));
         let only = only.iter().map(|kind| format!(" --only={kind:?}"));
         screen.plain(&format!(
-            "to rerun: cargo lab chaos --store={} --seed={seed} --round={round} --groups={groups}{}{}",
+            "to rerun: cargo lab chaos --store={} --seed={seed} --round={round} --groups={groups}{}{}{}",
             store.name(),
+            if series.entries { " --entries" } else { "" },
             if *networks == 1 { " --one-network" } else { "" },
             only.collect::<String>()
         ));
@@ -261,11 +273,15 @@ fn run_series(
 fn setup(daemon: &Path, series: &Series, screen: Screen) -> anyhow::Result<Setup> {
     // With many groups, the debug log would be too large to be useful.
     let level = if series.groups == 1 { "debug" } else { "info" };
-    let mut program = Program::manager(daemon).proxied().args([
-        format!("--log-level={level}"),
-        format!("--health-url={LOCAL_URL}"),
-        "--health-interval=100ms".to_owned(),
-    ]);
+    let mut program = Program::manager(daemon)
+        .proxied()
+        .args([format!("--log-level={level}")]);
+    if !series.entries {
+        program = program.args([
+            format!("--health-url={LOCAL_URL}"),
+            "--health-interval=100ms".to_owned(),
+        ]);
+    }
     let place = Path::new("/run/vip-lab-clock");
     std::fs::create_dir_all(place).context("cannot make a directory in the sandbox")?;
     match Clock::build(place) {
@@ -289,6 +305,14 @@ fn setup(daemon: &Path, series: &Series, screen: Screen) -> anyhow::Result<Setup
     }
     Ok(if series.groups == 1 {
         setup
+    } else if series.entries {
+        let mut file = SharedFile::new(series.groups);
+        if series.store == Store::Consul {
+            file = file.set_all("check-id", CHECK_ID);
+        }
+        setup
+            .entries(series.groups, file)
+            .probe_every(PROBE_INTERVAL)
     } else {
         setup.groups(series.groups).probe_every(PROBE_INTERVAL)
     })
@@ -307,7 +331,10 @@ fn rounds(
     let mut leader = cluster.settle(SETTLE_LIMIT)?;
     screen.good(&format!("{leader} leads"));
     let (mut deck, mut groups) = (
-        Deck::new(series.seed).only(&series.only).on(series.store),
+        Deck::new(series.seed)
+            .only(&series.only)
+            .on(series.store)
+            .with_entries(series.entries),
         Random::new(!series.seed),
     );
     for round in 1.. {

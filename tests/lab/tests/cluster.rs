@@ -345,7 +345,7 @@ fn available() -> Result<(), Box<dyn Error>> {
     let known = Duration::from_secs(1);
     let window = gap(&cluster, known)?;
     assert_eq!(cluster.store_silences(window.clone()), []);
-    let unavailable = cluster.unavailable(window.clone(), &[], &[]);
+    let unavailable = cluster.unavailable(window.clone(), |_| Vec::new(), &[]);
     let least = known - Duration::from_millis(100);
     assert!(
         (least..=window.end - window.start).contains(&unavailable),
@@ -359,10 +359,10 @@ fn available() -> Result<(), Box<dyn Error>> {
     let silences = cluster.store_silences(window.clone());
     assert!(!silences.is_empty());
     assert_eq!(
-        cluster.unavailable(window.clone(), &[], &silences),
+        cluster.unavailable(window.clone(), |_| Vec::new(), &silences),
         Duration::ZERO
     );
-    assert!(cluster.unavailable(window, &[], &[]) >= least);
+    assert!(cluster.unavailable(window, |_| Vec::new(), &[]) >= least);
     Ok(())
 }
 

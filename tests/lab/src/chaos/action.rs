@@ -89,6 +89,20 @@ pub enum FaultAction {
     FailLocalHealth,
     /// Make the health endpoint that the daemon itself checks answer 200.
     HealLocalHealth,
+    /// Make one group's own health check fail on one host.
+    FailGroupCheck(GroupOnHost),
+    /// Fail the round if the host still has the group's VIP.
+    ExpectGroupGone(GroupOnHost),
+    /// Make the group's own health check pass again on the host.
+    HealGroupCheck(GroupOnHost),
+    /// Add the spare entry to the shared file, and reload, on the host that comes this many places
+    /// after the fault's host.
+    AddEntry(usize),
+    /// Fail the round if no host has the spare entry's VIP, unless there is a second fault.
+    ExpectEntryServed,
+    /// Remove the spare entry from the shared file, and reload, on the host that comes this many
+    /// places after the fault's host.
+    RemoveEntry(usize),
     /// Request a switchover to the host, by writing the switchover key.
     Elect,
     /// Request a switchover to a nonexistent host, by writing the switchover key.
@@ -117,6 +131,15 @@ pub enum FaultAction {
     HealHeartbeats,
     /// Do nothing, so that the previous action has time to take effect.
     Wait,
+}
+
+/// A group and a host. Both are counted in the cluster's order, which wraps around.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub struct GroupOnHost {
+    /// How many places after the selected group the group comes.
+    pub group: usize,
+    /// How many places after the fault's host the host comes.
+    pub host: usize,
 }
 
 /// What an operator can do to the lock.

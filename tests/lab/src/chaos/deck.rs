@@ -7,6 +7,10 @@ use crate::random::Random;
 /// The probability that two faults come at the same time, in percent.
 const PAIRS: u8 = 25;
 
+/// How many times as often a fault that needs entries is dealt. These faults then make up a third
+/// of the deck.
+const ENTRY_WEIGHT: usize = 8;
+
 /// A shuffled deck with one card per kind of fault and target (leader or non-leader). It is
 /// reshuffled only when empty, so all faults occur equally often, give or take one.
 #[derive(Clone, Debug)]
@@ -68,6 +72,18 @@ impl Deck {
     pub fn on(mut self, store: Store) -> Self {
         self.kinds
             .retain(|kind| kind.skip_reason_on(store).is_none());
+        self
+    }
+
+    /// Deals the faults that need entries more often than the others if the cluster `has_entries`,
+    /// and otherwise removes them.
+    pub fn with_entries(mut self, has_entries: bool) -> Self {
+        let copies = |kind: &Kind| match (kind.needs_entries(), has_entries) {
+            (false, _) => vec![*kind],
+            (true, true) => vec![*kind; ENTRY_WEIGHT],
+            (true, false) => Vec::new(),
+        };
+        self.kinds = self.kinds.iter().flat_map(copies).collect();
         self
     }
 
@@ -192,6 +208,26 @@ mod tests {
         for pair in pairs {
             assert!(goes_with(pair[0].kind, pair[1].kind), "{pair:?}");
         }
+    }
+
+    #[test]
+    fn faults_of_entries_are_dealt_often_with_entries_and_never_without() {
+        let rounds = |has_entries| {
+            let mut deck = Deck::new(1).with_entries(has_entries);
+            let rounds = (0..300).map(|_| deck.deal());
+            Vec::from_iter(
+                rounds.filter(|round| round.iter().any(|fault| fault.kind.needs_entries())),
+            )
+        };
+        assert!(rounds(false).is_empty());
+        let rounds = rounds(true);
+        assert!(rounds.len() > 100, "{}", rounds.len());
+        assert!(
+            rounds
+                .iter()
+                .flatten()
+                .any(|fault| !fault.kind.needs_entries())
+        );
     }
 
     #[test]

@@ -19,7 +19,7 @@ const AFTERMATH: Duration = Duration::from_secs(3);
 /// Which hosts a fault may keep from leading.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 enum AffectedHosts {
-    /// None: a leader tolerates it.
+    /// None: a leader tolerates it, or it affects only those groups that its actions name.
     Nobody,
     /// The host that it affects.
     Victim,
@@ -41,7 +41,11 @@ impl Kind {
             | Self::SwitchoverToNobody
             | Self::CandidateDeleted
             | Self::HeartbeatsOneWay
-            | Self::HeartbeatsBothWays => AffectedHosts::Nobody,
+            | Self::HeartbeatsBothWays
+            | Self::GroupCheckFails
+            | Self::GroupCheckFlaps
+            | Self::GroupChecksFailInTurn
+            | Self::EntryAddedAndRemoved => AffectedHosts::Nobody,
             Self::KillSupervised
             | Self::Kill
             | Self::PauseAboveLockDelay
@@ -102,13 +106,23 @@ impl Kind {
             AffectedHosts::Victim => ***host == *victim,
             AffectedHosts::Everybody => true,
         };
-        let span = |host: &Arc<str>| Span {
-            host: Arc::clone(host),
-            // Requests that were sent just before the fault are not answered either.
-            from: from - IN_FLIGHT,
-            until: Some(healed + AFTERMATH),
-        };
+        let span = |host: &Arc<str>| excuse(host, (from, healed));
         hosts.iter().filter(hurt).map(span).collect()
+    }
+
+    /// Returns whether this fault may move only the selected group.
+    pub(super) fn moves_one_group(self) -> bool {
+        matches!(self, Self::Switchover | Self::SwitchoverByCommand)
+    }
+}
+
+/// Returns the period during which `host` is excused for a fault between `from` and `healed`.
+pub(super) fn excuse(host: &str, (from, healed): (Instant, Instant)) -> Span {
+    Span {
+        host: host.into(),
+        // Requests that were sent just before the fault are not answered either.
+        from: from - IN_FLIGHT,
+        until: Some(healed + AFTERMATH),
     }
 }
 

@@ -123,6 +123,16 @@ pub enum Kind {
     HeartbeatsBothWays,
     /// No host receives the leader's heartbeats.
     HeartbeatsOfLeader,
+    /// One group's own health check fails on one host, for longer than a handover takes.
+    GroupCheckFails,
+    /// One group's own health check fails and recovers on one host, three times.
+    GroupCheckFlaps,
+    /// The checks of two groups fail on different hosts at once, and then each on the next host,
+    /// until each has failed on all hosts.
+    GroupChecksFailInTurn,
+    /// An operator adds an entry to the shared file and removes it again, with a reload on one host
+    /// after the other.
+    EntryAddedAndRemoved,
 }
 
 /// Which hosts a fault can affect.
@@ -148,13 +158,14 @@ pub(super) enum Part {
     Clock,
     Check,
     Health,
+    GroupCheck,
     Lock,
     Heartbeats,
 }
 
 impl Kind {
     /// All kinds.
-    pub const ALL: [Self; 55] = [
+    pub const ALL: [Self; 59] = [
         Self::KillSupervised,
         Self::Kill,
         Self::SecondDaemon,
@@ -210,7 +221,22 @@ impl Kind {
         Self::HeartbeatsOneWay,
         Self::HeartbeatsBothWays,
         Self::HeartbeatsOfLeader,
+        Self::GroupCheckFails,
+        Self::GroupCheckFlaps,
+        Self::GroupChecksFailInTurn,
+        Self::EntryAddedAndRemoved,
     ];
+
+    /// Returns whether this fault needs a cluster whose groups are entries of one file.
+    pub fn needs_entries(self) -> bool {
+        matches!(
+            self,
+            Self::GroupCheckFails
+                | Self::GroupCheckFlaps
+                | Self::GroupChecksFailInTurn
+                | Self::EntryAddedAndRemoved
+        )
+    }
 
     /// Returns whether it affects a single host, and not all of the store or the lock.
     pub fn is_of_one_host(self) -> bool {
@@ -249,7 +275,9 @@ impl Kind {
             | Self::KeyDeleted
             | Self::KeyOverwritten
             | Self::SessionDestroyed
-            | Self::SwitchoverToNobody => Victim::Everybody,
+            | Self::SwitchoverToNobody
+            | Self::GroupChecksFailInTurn
+            | Self::EntryAddedAndRemoved => Victim::Everybody,
             Self::KillSupervised
             | Self::Kill
             | Self::SecondDaemon
@@ -283,7 +311,9 @@ impl Kind {
             | Self::LocalHealth
             | Self::Drain
             | Self::Maintenance
-            | Self::ServiceForgotten => Victim::Anybody,
+            | Self::ServiceForgotten
+            | Self::GroupCheckFails
+            | Self::GroupCheckFlaps => Victim::Anybody,
         }
     }
 
@@ -297,7 +327,8 @@ impl Kind {
             | Self::FreezePastSession
             | Self::DiskFull
             | Self::LogDiskStill
-            | Self::TaskLimit => &[Part::Daemon],
+            | Self::TaskLimit
+            | Self::EntryAddedAndRemoved => &[Part::Daemon],
             // A leader only survives this pause if its voters have replied during the last second,
             // so the network must be intact.
             Self::PauseBelowLockDelay => &[Part::Daemon, Part::Cable, Part::Heartbeats],
@@ -339,6 +370,11 @@ impl Kind {
                 &[Part::Check, Part::Daemon, Part::Agent, Part::Way]
             }
             Self::LocalHealth => &[Part::Health],
+            Self::GroupCheckFlaps => &[Part::GroupCheck],
+            // Only a running daemon can remove the VIP in time.
+            Self::GroupCheckFails | Self::GroupChecksFailInTurn => {
+                &[Part::GroupCheck, Part::Daemon]
+            }
             Self::HeartbeatsOneWay | Self::HeartbeatsBothWays | Self::HeartbeatsOfLeader => {
                 &[Part::Heartbeats]
             }
@@ -417,6 +453,10 @@ impl fmt::Display for Kind {
             Self::HeartbeatsOneWay => "heartbeats cut one way",
             Self::HeartbeatsBothWays => "heartbeats cut both ways",
             Self::HeartbeatsOfLeader => "all heartbeats cut",
+            Self::GroupCheckFails => "one group's check fails",
+            Self::GroupCheckFlaps => "one group's check flaps",
+            Self::GroupChecksFailInTurn => "two groups' checks in turn",
+            Self::EntryAddedAndRemoved => "entry added and removed",
         })
     }
 }

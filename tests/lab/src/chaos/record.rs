@@ -18,6 +18,9 @@ pub struct Series {
     pub seed: u64,
     /// How many groups each host has.
     pub groups: u16,
+    /// Whether the groups are entries of one file, each with its own health check.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub entries: bool,
     /// How many networks each host has: one, or one for the store and one for clients.
     pub networks: u8,
     /// The store that the cluster runs on.
@@ -26,6 +29,15 @@ pub struct Series {
     /// The kinds of faults to choose from; if it is empty, all kinds.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub only: Vec<Kind>,
+}
+
+impl Series {
+    /// Returns why a fault cannot be injected in this series, or `None` if it can.
+    pub fn skip_reason(&self, kind: Kind) -> Option<&'static str> {
+        let lacks_entries = kind.needs_entries() && !self.entries;
+        kind.skip_reason_on(self.store)
+            .or(lacks_entries.then_some("it needs --entries"))
+    }
 }
 
 /// A fault of a round.
@@ -170,6 +182,7 @@ mod tests {
             build: "1".to_owned(),
             seed: 1,
             groups: 1,
+            entries: false,
             networks: 2,
             store: Store::Etcd,
             only: Vec::new(),

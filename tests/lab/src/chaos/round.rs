@@ -1,14 +1,19 @@
 //! Driver: runs one round of random faults: injects one or two into a healthy cluster, and waits
 //! for it to recover.
 
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use super::action::{FaultAction, LockChange};
+use super::act::act;
+use super::action::FaultAction;
 use super::deck::{Fault, Target};
+use super::entries;
+use super::impact::excuse;
 use super::kind::Kind;
 use crate::cluster::{Cluster, Error, Host, SETTLE_LIMIT};
 use crate::drill::CLIENTS;
+use crate::observer::AddressEvent;
 use crate::observer::measure::{self, Span};
 use crate::time::{Timeout, until};
 use crate::verdict::{self, Cost, Expected};
@@ -68,12 +73,13 @@ pub struct Outcome {
     pub overlap: Duration,
     /// How long more than one running host had the VIP on its interface, even if muted.
     pub address_overlap: Duration,
-    /// Whether a VIP left its host although the leader should have tolerated all of the round's
-    /// faults.
+    /// Whether a VIP left its host although the group's leader should have tolerated all of the
+    /// round's faults.
     pub moved: bool,
     /// Whether a VIP stayed on a host whose service was down.
     pub stayed: bool,
-    /// What was wrong with the hosts' own addresses, which no daemon may change.
+    /// What was wrong with the hosts' own addresses, which no daemon may change, or with the VIP of
+    /// an entry that was added or removed.
     pub damage: Vec<String>,
     /// How many daemons died without being killed by the lab.
     pub deaths: usize,
@@ -147,15 +153,19 @@ pub fn run(
     let mut damage = cluster.repair_addresses()?;
     let settled = recover(cluster);
     damage.extend(cluster.repair_addresses()?);
+    damage.extend(done.unserved_entry.clone());
+    damage.extend(entries::check_spare_gone(cluster).err());
     let served = settled
         .as_ref()
         .map_or(0, |leader| clients.connected(leader));
     let window = start..Instant::now();
     let silent = cluster.store_silences(window.clone());
-    let unavailable = |excused| cluster.unavailable(window.clone(), &done.hurt, excused);
+    let unavailable =
+        |excused| cluster.unavailable(window.clone(), |vip| done.hurt_for(vip), excused);
     let (blamed, all) = (unavailable(&silent), unavailable(&[]));
     let calm = done.hurt.is_empty() && silent.is_empty();
-    let moved = calm && cluster.has_lost_an_address(window.clone())?;
+    let removals = cluster.removal_events(window.clone())?;
+    let moved = calm && removals.iter().any(|removal| !done.explains(removal));
     let outage = cluster.outage(window.clone());
     let cost = Cost {
         outage: measure::longest(&cluster.probe().silences(window.clone())),
@@ -209,10 +219,31 @@ struct Done {
     impossible: Vec<(Kind, String)>,
     /// Which hosts could not be expected to lead, and when.
     hurt: Vec<Span>,
+    /// Which hosts could not be expected to lead a single group, and when, with that group's VIP.
+    hurt_in_group: Vec<(IpAddr, Span)>,
+    /// The error if an added entry got no leader.
+    unserved_entry: Option<String>,
     /// How many daemons were killed so that their supervisor starts them again.
     strikes: usize,
     /// Whether a VIP stayed on a host whose service was down.
     stayed: bool,
+}
+
+impl Done {
+    /// Returns which hosts could not be expected to serve `vip`, and when.
+    fn hurt_for(&self, vip: IpAddr) -> Vec<Span> {
+        let own = self.hurt_in_group.iter().filter(|(its, _)| *its == vip);
+        own.map(|(_, span)| span)
+            .chain(&self.hurt)
+            .cloned()
+            .collect()
+    }
+
+    /// Returns whether a fault affected the group on the host that lost the VIP.
+    fn explains(&self, removal: &AddressEvent) -> bool {
+        let hurt = self.hurt_for(removal.address);
+        hurt.iter().any(|span| span.host == removal.host)
+    }
 }
 
 fn carry_out(
@@ -242,8 +273,29 @@ fn carry_out(
         done.strikes += usize::from(*deed == FaultAction::Strike);
         // Record the host as affected from the start of the fault until now. Later actions extend
         // this period.
-        done.hurt
-            .extend(kind.hurt(host, &hosts, (from, Instant::now())));
+        let period = (from, Instant::now());
+        let hurt = kind.hurt(host, &hosts, period).into_iter();
+        if kind.moves_one_group() {
+            done.hurt_in_group
+                .extend(hurt.map(|span| (cluster.vip(), span)));
+        } else {
+            done.hurt.extend(hurt);
+        }
+        if let FaultAction::HealGroupCheck(check) = deed {
+            let (host, group) = entries::resolve(cluster, host, *check);
+            done.hurt_in_group
+                .push((group.address(), excuse(host, period)));
+        }
+        if let FaultAction::ExpectGroupGone(check) = deed {
+            let (host, group) = entries::resolve(cluster, host, *check);
+            done.stayed |= cluster
+                .addresses()
+                .holders(group.address())
+                .contains(&host.into());
+        }
+        if *deed == FaultAction::ExpectEntryServed && named.len() == 1 {
+            done.unserved_entry = entries::check_spare_served(cluster).err();
+        }
     }
     Ok(done)
 }
@@ -258,76 +310,6 @@ fn has_a_vip(cluster: &Cluster, host: &str) -> bool {
 fn restarts(cluster: &Cluster) -> usize {
     let restarts = |host: &Host| host.daemon().restarts() as usize;
     cluster.hosts().iter().map(restarts).sum()
-}
-
-fn act(cluster: &mut Cluster, deed: FaultAction, host: &str, leader: &str) -> Result<(), Error> {
-    match deed {
-        FaultAction::Strike => cluster.kill_supervised_daemon(host),
-        FaultAction::Kill => cluster.kill_daemon(host),
-        FaultAction::Start => cluster.start_daemon(host),
-        FaultAction::StartSecond => cluster.start_second_daemon(host),
-        FaultAction::Freeze => cluster.freeze_daemon(host),
-        FaultAction::Thaw => cluster.thaw_daemon(host),
-        FaultAction::Reload => cluster.reload_daemon(host),
-        FaultAction::StallLog(time) => cluster.stall_log(host, time),
-        FaultAction::ForbidTasks => cluster.forbid_tasks(host),
-        FaultAction::AllowTasks => cluster.allow_tasks(host),
-        FaultAction::FailCheck => cluster.fail_check(host),
-        FaultAction::HealCheck => cluster.heal_check(host),
-        FaultAction::DiscardCheckOutput(discards) => cluster.discard_check_output(host, discards),
-        FaultAction::DeregisterCheck => cluster.deregister_check(host),
-        FaultAction::ReloadConsul => cluster.reload_consul(host),
-        FaultAction::Crash => cluster.crash(host),
-        FaultAction::Reboot => cluster.reboot(host),
-        FaultAction::Partition => cluster.partition(host),
-        FaultAction::CutOff(network) => cluster.cut_off(host, network),
-        FaultAction::TakeCarrier => cluster.take_carrier(host),
-        FaultAction::GiveCarrier => cluster.give_carrier(host),
-        FaultAction::FlushAddresses => cluster.flush_addresses(host),
-        FaultAction::RestoreAddresses => cluster.restore_addresses(host),
-        FaultAction::Degrade(losses) => cluster.degrade(host, losses),
-        FaultAction::Reconnect => cluster.reconnect(host),
-        FaultAction::StopStore => cluster.stop_store(host),
-        FaultAction::DismissConsul => cluster.make_consul_leave(host),
-        FaultAction::StartStore => cluster.start_store(host),
-        FaultAction::Trouble(trouble) => cluster.set_proxy_fault(host, trouble),
-        FaultAction::TroubleForAll(trouble) => {
-            for host in cluster.hosts() {
-                host.proxy().set(trouble);
-            }
-            Ok(())
-        }
-        FaultAction::FillDisk => cluster.fill_disk(host),
-        FaultAction::EmptyDisk => cluster.empty_disk(host),
-        FaultAction::StepClock(seconds) => cluster.step_clock(host, seconds),
-        FaultAction::RestartStore(number) => {
-            let host = cluster.hosts()[number].name().to_owned();
-            cluster.stop_store(&host)?;
-            cluster.start_store(&host)
-        }
-        FaultAction::KillEveryStore => cluster.kill_every_store(),
-        FaultAction::StartEveryStore => cluster.start_every_store(),
-        FaultAction::Meddle(LockChange::Delete) => cluster.delete_key(),
-        FaultAction::Meddle(LockChange::Erase) => cluster.delete_lock(),
-        FaultAction::Meddle(LockChange::Overwrite) => cluster.overwrite_key(),
-        FaultAction::Meddle(LockChange::Destroy) => cluster.destroy_session(),
-        FaultAction::FailLocalHealth => cluster.fail_local_health(host),
-        FaultAction::HealLocalHealth => cluster.heal_local_health(host),
-        FaultAction::Elect => cluster.switch_over(host),
-        FaultAction::ElectNobody => cluster.switch_over("nobody"),
-        FaultAction::SwitchOver => cluster.run_command(host, &["switchover", "--to", host]),
-        FaultAction::Drain => cluster.run_command(host, &["drain", host, "--force"]),
-        FaultAction::Resume => cluster.run_command(host, &["resume", host]),
-        FaultAction::DeleteCandidate => cluster.delete_candidate(host),
-        FaultAction::Maintain => cluster.begin_maintenance(host),
-        FaultAction::Release => cluster.end_maintenance(host),
-        FaultAction::ForgetService => cluster.forget_service(host),
-        FaultAction::Deafen => cluster.cut_heartbeats(leader, host),
-        FaultAction::Silence => cluster.cut_heartbeats(host, leader),
-        FaultAction::Gag => cluster.cut_all_heartbeats(host),
-        FaultAction::HealHeartbeats => cluster.heal_heartbeats(),
-        FaultAction::Wait | FaultAction::ExpectNoAddress => Ok(()),
-    }
 }
 
 /// Waits until a host answers, and then until the cluster is healthy, and as ready for the next

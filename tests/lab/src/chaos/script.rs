@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use super::action::{FaultAction, LockChange};
+use super::action::{FaultAction, GroupOnHost, LockChange};
 use super::kind::Kind;
 use crate::cluster::{Network, ProxyFault};
 use crate::netns::Losses;
@@ -39,6 +39,14 @@ impl Kind {
                 (0, FaultAction::Trouble(ProxyFault::Silence)),
                 (100, FaultAction::Meddle(what)),
                 (8_000, FaultAction::Trouble(ProxyFault::None)),
+            ]
+        };
+        let group_check_fails = |at, group, host| {
+            let check = GroupOnHost { group, host };
+            [
+                (at, FaultAction::FailGroupCheck(check)),
+                (at + 4_000, FaultAction::ExpectGroupGone(check)),
+                (at + 4_000, FaultAction::HealGroupCheck(check)),
             ]
         };
         match self {
@@ -220,6 +228,40 @@ impl Kind {
             Self::HeartbeatsOfLeader => {
                 vec![(0, FaultAction::Gag), (8_000, FaultAction::HealHeartbeats)]
             }
+            Self::GroupCheckFails => group_check_fails(0, 0, 0).into(),
+            Self::GroupCheckFlaps => {
+                let check = GroupOnHost { group: 0, host: 0 };
+                let flap = |at| {
+                    [
+                        (at, FaultAction::FailGroupCheck(check)),
+                        (at + 1_000, FaultAction::HealGroupCheck(check)),
+                    ]
+                };
+                [0, 2_000, 4_000].into_iter().flat_map(flap).collect()
+            }
+            Self::GroupChecksFailInTurn => {
+                let turn = |(host, at)| {
+                    [
+                        group_check_fails(at, 0, host),
+                        group_check_fails(at, 1, host + 1),
+                    ]
+                };
+                let turns = [0, 4_000, 8_000].into_iter().enumerate();
+                let mut script = Vec::from_iter(turns.flat_map(turn).flatten());
+                script.sort_by_key(|(at, _)| *at);
+                script
+            }
+            // A new group's first leader waits for up to 8 s before it adds the VIP.
+            Self::EntryAddedAndRemoved => vec![
+                (0, FaultAction::AddEntry(0)),
+                (1_000, FaultAction::AddEntry(1)),
+                (2_000, FaultAction::AddEntry(2)),
+                (18_000, FaultAction::ExpectEntryServed),
+                (18_000, FaultAction::RemoveEntry(0)),
+                (19_000, FaultAction::RemoveEntry(1)),
+                (20_000, FaultAction::RemoveEntry(2)),
+                (23_000, FaultAction::Wait),
+            ],
         }
     }
 
@@ -245,7 +287,11 @@ impl Kind {
             | Self::CandidateDeleted
             | Self::Maintenance
             | Self::HeartbeatsOneWay
-            | Self::HeartbeatsBothWays => AT_ONCE,
+            | Self::HeartbeatsBothWays
+            | Self::GroupCheckFails
+            | Self::GroupCheckFlaps
+            | Self::GroupChecksFailInTurn
+            | Self::EntryAddedAndRemoved => AT_ONCE,
             // Where the restart takes too long, another host takes over.
             Self::KillSupervised
             | Self::CheckFlaps

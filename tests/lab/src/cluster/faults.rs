@@ -1,6 +1,7 @@
 //! Applier: the faults that a host can have, and how they are repaired.
 
 mod check;
+mod entries;
 mod heartbeats;
 mod host;
 mod network;

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
-use super::{AGENT_PORT, Store};
+use super::{AGENT_PORT, LOCAL_URL, SharedFile, Store};
 
 /// The subdirectory of a host's directory that has one config file per group, in a cluster with
 /// several groups.
@@ -54,6 +54,30 @@ impl Group {
         }
     }
 
+    /// Returns group `number` (starting at 1) of a cluster whose groups are in one [`SharedFile`].
+    pub fn entry(number: u16) -> Self {
+        Self {
+            key: format!("{KEY_PREFIX}g{number}"),
+            file: SharedFile::NAME.to_owned(),
+            ..Self::numbered(number)
+        }
+    }
+
+    /// Returns the last part of the trigger key, which is also the name of the group's entry.
+    pub fn name(&self) -> &str {
+        self.key.rsplit('/').next().unwrap_or_default()
+    }
+
+    /// Returns a URL below [`LOCAL_URL`] that the lab can make fail for this group alone. It also
+    /// fails whenever `LOCAL_URL` does.
+    pub fn health_url(&self) -> String {
+        format!("{LOCAL_URL}/{}", self.name())
+    }
+
+    pub(super) fn address_with_prefix(&self) -> String {
+        format!("{}/{}", self.address, self.prefix)
+    }
+
     /// Returns the group's trigger key.
     pub fn key(&self) -> &str {
         &self.key
@@ -78,8 +102,7 @@ impl Group {
 
     /// Returns the group's config file for the given store and endpoints.
     pub(super) fn yaml_on(&self, store: Store, endpoints: &[SocketAddr], host: &str) -> String {
-        let line = |endpoint| format!("  - http://{endpoint}\n");
-        let (store, endpoints) = (store.name(), endpoints.iter().map(line).collect::<String>());
+        let machine = machine_yaml(store, endpoints, host);
         let Self {
             key,
             address,
@@ -87,8 +110,8 @@ impl Group {
             file: _,
         } = self;
         format!(
-            "ip: {address}\nnetmask: {prefix}\ninterface: eth0\ntrigger-key: {key}\ntrigger-value: {host}\n\
-             dcs-type: {store}\ndcs-endpoints:\n{endpoints}manager-type: basic\n\
+            "ip: {address}\nnetmask: {prefix}\ninterface: eth0\ntrigger-key: {key}\n\
+             {machine}manager-type: basic\n\
              interval: 1000\nretry-after: 250\nretry-num: 2\n"
         )
     }
@@ -98,6 +121,13 @@ impl fmt::Display for Group {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(out, "{} ({})", self.key(), self.address())
     }
+}
+
+/// Returns the lines of a config file that differ between the hosts.
+pub(super) fn machine_yaml(store: Store, endpoints: &[SocketAddr], host: &str) -> String {
+    let line = |endpoint| format!("  - http://{endpoint}\n");
+    let (store, endpoints) = (store.name(), endpoints.iter().map(line).collect::<String>());
+    format!("trigger-value: {host}\ndcs-type: {store}\ndcs-endpoints:\n{endpoints}")
 }
 
 /// Returns the indexes of the groups that get a probing client: at most `limit` of `groups`, evenly

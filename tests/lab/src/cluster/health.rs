@@ -1,13 +1,15 @@
 //! Driver: an HTTP health endpoint of a host, which the lab can make fail.
 //!
 //! Each host has two: one for Consul's check, and one that the daemon polls directly. etcd runs no
-//! checks, so on etcd the second endpoint also fails when the first does.
+//! checks, so on etcd the second endpoint also fails when the first does. A URL that ends with a
+//! group's name can also be made to fail alone.
 
+use std::collections::BTreeSet;
 use std::io::{self, Read, Write};
 use std::net::{Ipv4Addr, TcpListener, TcpStream};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Receiver, Sender, channel};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use crate::netns::{self, Namespace};
@@ -25,21 +27,26 @@ pub const LOCAL_URL: &str = "http://127.0.0.1:9001/healthz";
 #[derive(Debug)]
 pub(super) struct Endpoint {
     healthy: Arc<AtomicBool>,
+    failing: FailingGroups,
     interceptors: Sender<Sender<Request>>,
     _worker: Worker,
 }
+
+/// The names of the groups whose own URL fails.
+type FailingGroups = Arc<Mutex<BTreeSet<String>>>;
 
 /// A pending health check request. Dropping it sends the response.
 #[derive(Debug)]
 pub(super) struct Request {
     client: TcpStream,
     healthy: bool,
+    failing: FailingGroups,
 }
 
 impl Drop for Request {
     fn drop(&mut self) {
         // A client that disconnects early will ask again.
-        let _ = answer(&self.client, self.healthy);
+        let _ = answer(&self.client, self.healthy, &self.failing);
     }
 }
 
@@ -58,11 +65,14 @@ impl Endpoint {
             let also = also.map(|also| &also.healthy);
             let state: Vec<_> = also.into_iter().chain([&healthy]).cloned().collect();
             let (interceptors, waiting) = channel();
+            let failing = FailingGroups::default();
+            let groups = Arc::clone(&failing);
             let worker = Worker::start("health", move |stop| {
-                serve_until(&stop, &listener, &state, &waiting)
+                serve_until(&stop, &listener, &state, &groups, &waiting)
             })?;
             Ok(Self {
                 healthy,
+                failing,
                 interceptors,
                 _worker: worker,
             })
@@ -72,6 +82,16 @@ impl Endpoint {
     /// Sets whether the endpoint answers 200 or 503.
     pub(super) fn set(&self, healthy: bool) {
         self.healthy.store(healthy, Ordering::Relaxed);
+    }
+
+    /// Sets whether the URL that ends with the name of `group` answers 200 or 503.
+    pub(super) fn set_group(&self, group: &str, healthy: bool) {
+        let mut failing = self.failing.lock().unwrap_or_else(PoisonError::into_inner);
+        if healthy {
+            failing.remove(group);
+        } else {
+            failing.insert(group.to_owned());
+        }
     }
 
     /// Waits for the next request, and returns it unanswered.
@@ -86,12 +106,17 @@ fn serve_until(
     stop: &Stop,
     listener: &TcpListener,
     state: &[Arc<AtomicBool>],
+    failing: &FailingGroups,
     interceptors: &Receiver<Sender<Request>>,
 ) {
     while stop.wait(listener, None) == Wake::Readable {
         if let Ok((client, _)) = listener.accept() {
             let healthy = state.iter().all(|one| one.load(Ordering::Relaxed));
-            let request = Request { client, healthy };
+            let request = Request {
+                client,
+                healthy,
+                failing: Arc::clone(failing),
+            };
             match interceptors.try_recv() {
                 Ok(interceptor) => drop(interceptor.send(request)),
                 Err(_) => drop(request),
@@ -100,7 +125,7 @@ fn serve_until(
     }
 }
 
-fn answer(mut client: &TcpStream, healthy: bool) -> io::Result<()> {
+fn answer(mut client: &TcpStream, healthy: bool, failing: &FailingGroups) -> io::Result<()> {
     client.set_nonblocking(false)?;
     client.set_read_timeout(Some(Duration::from_millis(500)))?;
     let (mut request, mut block) = (Vec::new(), [0; 1024]);
@@ -110,7 +135,14 @@ fn answer(mut client: &TcpStream, healthy: bool) -> io::Result<()> {
             length => request.extend_from_slice(&block[..length]),
         }
     }
-    let status = if healthy {
+    let request = String::from_utf8_lossy(&request);
+    let path = request.split(' ').nth(1).unwrap_or_default();
+    let group = path.rsplit('/').next().unwrap_or_default();
+    let fails = failing
+        .lock()
+        .unwrap_or_else(PoisonError::into_inner)
+        .contains(group);
+    let status = if healthy && !fails {
         "200 OK"
     } else {
         "503 Service Unavailable"

@@ -14,7 +14,7 @@ use super::health::{self, Endpoint};
 use super::place::HostEnvironment;
 use super::setup::{AGENT_PORT, PROXY_PORT, failed};
 use super::unit::Unit;
-use super::{Agent, Error, Program, Proxy, Store, StoreClient};
+use super::{Agent, Error, Group, Program, Proxy, Store, StoreClient};
 use crate::netns::{Namespace, Port};
 use crate::observer::{Greeter, Responder};
 use crate::process::Log;
@@ -155,6 +155,10 @@ impl Host {
 
     pub(super) fn set_locally_healthy(&self, healthy: bool) {
         self.local_health.set(healthy);
+    }
+
+    pub(super) fn set_group_healthy(&self, group: &Group, healthy: bool) {
+        self.local_health.set_group(group.name(), healthy);
     }
 
     /// Returns the host's cables: the one into the client network, and the one into the store's

@@ -9,9 +9,11 @@ use std::process::Command;
 
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 
-use super::group::GROUPS;
+use super::group::{GROUPS, machine_yaml};
+use super::program::fill_in;
 use super::setup::failed;
-use super::{Error, Group, Store};
+use super::shared_file::MACHINE_FILE;
+use super::{Error, Group, SharedFile, Store};
 use crate::netns::{Namespace, before_exec};
 
 /// The path at which every host finds its own runtime directory.
@@ -40,21 +42,24 @@ impl HostEnvironment {
     ///
     /// - `run`, a tmpfs of 64 KiB, or more if there are several groups;
     /// - `clock`, the offset of the host's wall clock;
-    /// - the config files of the groups.
+    /// - the config files of the groups, or the `shared_file` that lists them all.
     pub(super) fn new(
         namespace: Namespace,
         address: Ipv4Addr,
         directory: PathBuf,
         groups: &[Group],
+        shared_file: Option<&SharedFile>,
         store: Store,
         endpoints: Vec<SocketAddr>,
     ) -> Result<Self, Error> {
         let fail = |cause| failed("make a directory for", namespace.name(), cause);
-        for sub in ["run", GROUPS].map(|sub| directory.join(sub)) {
+        for sub in ["run", "machine", GROUPS].map(|sub| directory.join(sub)) {
             fs::create_dir_all(sub).map_err(fail)?;
         }
         fs::create_dir_all(RUNTIME_DIRECTORY).map_err(fail)?;
-        let room = RUNTIME_SIZE_KIB.0 + RUNTIME_SIZE_KIB.1 * groups.len().saturating_sub(1);
+        // A reload may add a spare entry to a shared file.
+        let more = groups.len().saturating_sub(1) + usize::from(shared_file.is_some());
+        let room = RUNTIME_SIZE_KIB.0 + RUNTIME_SIZE_KIB.1 * more;
         let safe = MsFlags::MS_NOSUID | MsFlags::MS_NODEV;
         mount(
             Some("vip-lab"),
@@ -65,9 +70,16 @@ impl HostEnvironment {
         )
         .map_err(|cause| fail(cause.into()))?;
         let files = groups.iter().map(|group| directory.join(group.file()));
-        let configurations: Vec<PathBuf> = files.collect();
-        for (group, file) in groups.iter().zip(&configurations) {
-            fs::write(file, group.yaml_on(store, &endpoints, namespace.name())).map_err(fail)?;
+        let mut configurations: Vec<PathBuf> = files.collect();
+        configurations.dedup();
+        if shared_file.is_some() {
+            let text = machine_yaml(store, &endpoints, namespace.name());
+            fs::write(directory.join(MACHINE_FILE), text).map_err(fail)?;
+        } else {
+            for (group, file) in groups.iter().zip(&configurations) {
+                fs::write(file, group.yaml_on(store, &endpoints, namespace.name()))
+                    .map_err(fail)?;
+            }
         }
         let place = Self {
             namespace,
@@ -78,7 +90,17 @@ impl HostEnvironment {
             endpoints,
         };
         place.step_clock(0)?;
+        shared_file.map_or(Ok(()), |file| place.write_shared_file(file))?;
         Ok(place)
+    }
+
+    /// Replaces the shared file atomically, because a daemon or a command may be reading it.
+    pub(super) fn write_shared_file(&self, file: &SharedFile) -> Result<(), Error> {
+        let path = self.directory.join(SharedFile::NAME);
+        let new = path.with_extension("new");
+        fs::write(&new, fill_in(&file.to_string(), self))
+            .and_then(|()| fs::rename(new, path))
+            .map_err(|cause| self.failed("write the shared file of", cause))
     }
 
     pub(super) fn namespace(&self) -> &Namespace {

@@ -13,8 +13,8 @@ pub(super) const MANY_GROUPS: &str = "--config-dir={directory}/groups";
 
 /// A program with its arguments and additional environment variables. In these, `{config}` stands
 /// for the path of the first group's configuration, `{directory}` for the path of the host's
-/// directory, `{host}` for the host's name, and `{address}` for its own address. If there are many
-/// groups, the daemon gets the directory of their configurations instead.
+/// directory, `{host}` for the host's name, and `{address}` for its own address. If several groups
+/// have a file each, the daemon gets the directory of these files instead.
 #[derive(Clone, Debug)]
 pub struct Program {
     pub(super) path: PathBuf,

@@ -44,8 +44,7 @@ impl Cluster {
     /// assumed to answer.
     pub fn ask_for_all(&self, host: &str) {
         if self.groups.len() <= MOST_MUTED {
-            self.roll_call
-                .ask_also(host, self.groups.iter().map(Group::address));
+            self.roll_call.ask_also(host, self.watched_vips());
             // A host is only recognized as muted if it has replied before, so wait for some
             // replies.
             std::thread::sleep(10 * RollCall::INTERVAL);
@@ -54,7 +53,9 @@ impl Cluster {
 
     /// Returns the longest time within `window` for which a VIP was on no host.
     pub fn gap(&self, window: Range<Instant>) -> Result<Duration, Error> {
-        let gaps = self.for_each_group(|_, tenures| measure::gap(tenures, window.clone()))?;
+        let mut gaps = self.for_each_group(|_, tenures| measure::gap(tenures, window.clone()))?;
+        let spare = self.spare_entry().map(|spare| spare.address());
+        gaps.retain(|(address, _)| Some(*address) != spare);
         Ok(longest(&gaps))
     }
 
@@ -135,6 +136,11 @@ impl Cluster {
             .max(self.answering_overlap(window)))
     }
 
+    fn watched_vips(&self) -> impl Iterator<Item = IpAddr> {
+        let spare = self.spare_entry().map(|spare| spare.address());
+        self.groups.iter().map(Group::address).chain(spare)
+    }
+
     /// Calls `judge` for each VIP, with the periods during which each host had it. Returns the
     /// nonzero results.
     fn for_each_group(
@@ -142,8 +148,7 @@ impl Cluster {
         judge: impl Fn(IpAddr, &[Span]) -> Duration,
     ) -> Result<Vec<(IpAddr, Duration)>, Error> {
         let events = measure::by_address(&self.addresses.events()?);
-        let judged = self.groups.iter().map(|group| {
-            let address = group.address();
+        let judged = self.watched_vips().map(|address| {
             let events = events.get(&address).map_or(&[][..], Vec::as_slice);
             (address, judge(address, &measure::tenures(events, address)))
         });

@@ -10,7 +10,9 @@ use super::host::Host;
 use super::layout::{Layout, Switches};
 use super::place::HostEnvironment;
 use super::program::{Program, fill_in};
-use super::{Cluster, Error, Group, GroupClient, Store, etcd, group, health, pki, promise};
+use super::{
+    Cluster, Error, Group, GroupClient, SharedFile, Store, etcd, group, health, pki, promise,
+};
 use crate::netns::Namespace;
 use crate::observer::{Addresses, Probe};
 
@@ -43,6 +45,7 @@ pub struct Setup {
     supervised: Option<Duration>,
     consul: Value,
     groups: Vec<Group>,
+    shared_file: Option<SharedFile>,
     layout: Layout,
     files: Vec<(&'static str, String)>,
     rhythm: Duration,
@@ -63,6 +66,7 @@ impl Setup {
             supervised: None,
             consul: json!({}),
             groups: vec![Group::only(VIP.into(), "service/demo/leader")],
+            shared_file: None,
             layout: Layout::default(),
             files: Vec::new(),
             rhythm: Probe::INTERVAL,
@@ -100,6 +104,15 @@ impl Setup {
     /// IPv6. At most ten of them get a probing client.
     pub fn groups(mut self, number: u16) -> Self {
         self.groups = (1..=number.max(1)).map(Group::numbered).collect();
+        self.layout.both_families = true;
+        self
+    }
+
+    /// Like [`groups`](Self::groups), but the daemons read a single `file`. The file may leave out
+    /// groups that a test adds later.
+    pub fn entries(mut self, number: u16, file: SharedFile) -> Self {
+        self.groups = (1..=number.max(1)).map(Group::entry).collect();
+        self.shared_file = Some(file);
         self.layout.both_families = true;
         self
     }
@@ -232,6 +245,7 @@ impl Setup {
             dead: Vec::new(),
             provoked: Vec::new(),
             groups: self.groups.clone(),
+            shared_file: self.shared_file.clone(),
             selected_probe: 0,
             elects: self.daemon.is_some() && self.locks,
             locks: self.locks,
@@ -285,6 +299,7 @@ impl Setup {
             cables[0].address(),
             directory.clone(),
             &self.groups,
+            self.shared_file.as_ref(),
             self.store,
             endpoints,
         )?;

@@ -144,6 +144,7 @@ mod tests {
             build: build.to_owned(),
             seed,
             groups: 1,
+            entries: false,
             networks: 2,
             store: vip_lab::cluster::Store::Consul,
             only: Vec::new(),
