@@ -25,6 +25,7 @@ mod doctor;
 mod drift;
 mod duplicates;
 mod endings;
+mod entries;
 mod etcd;
 mod failover;
 mod fence;
@@ -153,6 +154,7 @@ fn main() -> ExitCode {
         certificates::trials(),
         reload::trials(),
         groups::trials(),
+        entries::trials(),
         companion::trials(),
         follower::trials(),
     ];
