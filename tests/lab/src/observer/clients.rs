@@ -18,7 +18,7 @@ use nix::sys::socket::{
     AddressFamily, SockFlag, SockType, SockaddrStorage, connect, setsockopt, socket, sockopt,
 };
 
-use super::greeter::{ANSWERED, RESET, readable};
+use super::greeter::{ANSWERED, RESET, close, readable};
 use super::probe::intern;
 use super::{Error, measure, responder};
 use crate::history::History;
@@ -177,7 +177,7 @@ impl ClientLoop {
         let by = match heard {
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => return,
             Ok(0) | Err(_) => {
-                client.connection = None;
+                close(&self.epoll, client.connection.take());
                 if !client.greeted {
                     // No host answered. The next attempt is already scheduled.
                     return;
@@ -230,6 +230,7 @@ impl Client {
             }
             _ => {
                 self.due = Some(Instant::now() + TIMEOUT);
+                close(epoll, self.connection.take());
                 self.connection = begin_to_connect(address).ok().filter(|connection| {
                     let number = self.number as u64;
                     epoll.add(connection, readable(number)).is_ok()

@@ -71,7 +71,7 @@ impl Service {
                 match self.connections.get(&event.data()) {
                     None => self.welcome(),
                     Some(connection) if answer(connection).is_ok() => {}
-                    Some(_) => drop(self.connections.remove(&event.data())),
+                    Some(_) => close(&self.epoll, self.connections.remove(&event.data())),
                 }
             }
         }
@@ -110,6 +110,16 @@ pub(super) const RESET: libc::linger = libc::linger {
     l_onoff: 1,
     l_linger: 0,
 };
+
+/// Removes a connection from `epoll`, and closes it.
+///
+/// Closing alone is not enough while a forked child still has the descriptor. `epoll` would keep
+/// reporting the connection, and the spinning real-time thread would keep the child from running.
+pub(super) fn close(epoll: &Epoll, connection: Option<TcpStream>) {
+    if let Some(connection) = connection {
+        let _ = epoll.delete(&connection);
+    }
+}
 
 pub(super) fn readable(number: u64) -> EpollEvent {
     EpollEvent::new(EpollFlags::EPOLLIN, number)
