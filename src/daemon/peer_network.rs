@@ -310,7 +310,8 @@ impl OwnContact {
         let mut sources = None;
         for group in groups {
             let address = match (&group.vip, &self.managed) {
-                (Some(vip), Some((netlink, _))) if !group.is_witness => {
+                // A host that is a witness of only some groups uses the same address as for the others.
+                (Some(vip), Some((netlink, _))) if !self.is_witness => {
                     if !interfaces.contains_key(&vip.interface) {
                         let own = own_addresses(netlink, &vip.interface).await;
                         interfaces.insert(vip.interface.clone(), own);
