@@ -16,7 +16,7 @@ const ROOT: &str = "11111111-1111-1111-1111-111111111111";
 /// The daemon's Consul token or etcd password.
 const SECRET: &str = "cc000000-0000-0000-0000-000000000001";
 
-/// The prefix of the keys that the daemon may write. It may read all keys.
+/// The prefix of the trigger keys that the daemon may write. It may read all keys.
 const WRITABLE: &str = "service/vip/";
 
 pub(super) fn trials() -> Vec<Trial> {
@@ -84,6 +84,7 @@ fn create_user(host: &Host) -> Outcome<Vec<&'static str>> {
         "role add elector",
         "role grant-permission elector --from-key read a",
         &format!("role grant-permission elector --prefix readwrite {WRITABLE}"),
+        "role grant-permission elector --prefix readwrite vip-elector/",
         "user grant-role elector elector",
         "auth enable",
     ] {
