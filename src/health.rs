@@ -62,6 +62,9 @@ pub struct Sources {
 pub struct GroupSources {
     /// The group's name.
     pub group: String,
+    /// Whether this host is the group's witness, and so has no result that a later probe could
+    /// continue from.
+    pub is_witness: bool,
     /// The probe that runs on this host.
     pub probe: Option<Arc<Probe>>,
     /// The TLS settings of the probe's URL.
@@ -76,6 +79,7 @@ impl Sources {
     pub(crate) fn of(config: &Config) -> Self {
         let groups = config.groups.iter().map(|group| GroupSources {
             group: group.name().to_owned(),
+            is_witness: group.is_witness,
             probe: group.probe.clone(),
             tls: Arc::clone(&group.health_tls),
             check_id: group.session.check_id.clone(),

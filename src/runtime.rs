@@ -138,17 +138,17 @@ impl RuntimeDirectory {
 
     /// Returns the paths of all status sockets in the directory; none if it cannot be read.
     pub(crate) fn sockets(&self) -> Vec<PathBuf> {
-        self.sockets_of_kind("sock")
+        self.files_of_kind("sock")
     }
 
-    fn sockets_of_kind(&self, wanted: &str) -> Vec<PathBuf> {
+    fn files_of_kind(&self, wanted: &str) -> Vec<PathBuf> {
         let entries = fs::read_dir(&self.path).into_iter().flatten().flatten();
         let paths = entries.map(|entry| entry.path());
-        let mut sockets: Vec<_> = paths
+        let mut files: Vec<_> = paths
             .filter(|path| path.extension().is_some_and(|kind| kind == wanted))
             .collect();
-        sockets.sort();
-        sockets
+        files.sort();
+        files
     }
 
     /// Calls `file` to create a file in the runtime directory. If the directory is missing, creates

@@ -1,6 +1,7 @@
 //! Holds the resources that all groups of the process share, and builds each group's runtime from
 //! them.
 
+use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, Once};
 
 use tokio::sync::{Semaphore, watch};
@@ -9,6 +10,7 @@ use vip_base::clock::BootClock;
 use vip_base::lock::lock;
 use vip_core::election::machine::new_addresses::NewAddressCheck;
 use vip_core::election::pacing::Pacing;
+use vip_core::election::session::SessionId;
 use vip_core::election::session_record::PreviousSession;
 use vip_core::election::voters::MachineId;
 use vip_core::sharing::{CHANGES, OPERATIONS};
@@ -54,6 +56,9 @@ pub(super) struct ProcessContext {
     pub(super) newest: Newest,
     pub(super) directory: RuntimeDirectory,
     pub(super) disk: Disk,
+    /// The sessions that the previous process also used for groups that are no longer configured.
+    /// No group may adopt them.
+    pub(super) orphaned_sessions: BTreeSet<SessionId>,
     pub(super) store: StoreConnection,
     /// A random ID of this process, which is part of its session names.
     pub(super) process: u64,
@@ -261,7 +266,17 @@ impl ProcessContext {
     /// Returns whether this group can adopt the session that the previous process has recorded.
     fn classify_session(&self, group: &Group, last: &LastRecord) -> Result<PreviousSession, Error> {
         let file = self.session_file(group, session_settings(&self.config, group))?;
-        Ok(file.classify(last))
+        Ok(match file.classify(last) {
+            PreviousSession::Adoptable { name, session }
+                if self.orphaned_sessions.contains(&session) =>
+            {
+                PreviousSession::Leftover {
+                    name,
+                    session: Some(session),
+                }
+            }
+            previous => previous,
+        })
     }
 
     fn session_file(&self, group: &Group, lease_params: String) -> Result<SessionFile, Error> {

@@ -26,6 +26,7 @@ use super::threads::{self, WorkerThreads};
 use super::{Error, checks, group_keys, group_runtime, host_reasons, moves, setup};
 use crate::config::{Config, KernelLease};
 use crate::peers::own;
+use crate::runtime::session;
 use crate::status::socket::StatusSocket;
 use crate::systemd::Notification;
 use crate::vip::kernel::supports_protocol_id;
@@ -55,7 +56,7 @@ pub(super) async fn supervise(
     services
         .open_kernel(&config, config.kernel_lease, addresses)
         .await?;
-    let common = Arc::new(context(&config, &services, store.clone())?);
+    let common = Arc::new(context(&config, &services, store.clone()).await?);
     start_peer_network(&mut services, &common.peer_network, network.as_ref());
     let history = Arc::new(HistoryWriter {
         histories: Arc::clone(&common.histories),
@@ -129,12 +130,20 @@ pub(super) async fn supervise(
 }
 
 /// Creates the resources that all groups share. Call this after `Services::open_kernel`.
-fn context(
+async fn context(
     config: &Config,
     services: &Services,
     store: StoreConnection,
 ) -> Result<ProcessContext, Error> {
-    let kernel = &services.kernel;
+    let (kernel, directory, groups) = (
+        &services.kernel,
+        services.directory.clone(),
+        config.groups.clone(),
+    );
+    let orphaned = services
+        .disk
+        .run(move || session::of_other_groups(&directory, groups.iter().map(|group| group.name())));
+    let orphaned_sessions = orphaned.await.unwrap_or_default();
     Ok(ProcessContext {
         config: config.clone(),
         newest: services.active.subscribe(),
@@ -142,6 +151,7 @@ fn context(
         prober: Arc::new(Prober::new(kernel.clone())),
         host_checks: services.registry.checks.subscribe(),
         disk: services.disk.clone(),
+        orphaned_sessions,
         peer_network: PeerNetwork::open(config, store.clone(), kernel.as_ref()),
         store,
         process: group_runtime::random(),

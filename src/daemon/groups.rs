@@ -59,6 +59,9 @@ struct GroupHandle {
     snapshot: watch::Receiver<Snapshot>,
     /// Sends the group's hooks to the task that runs them. `None` until the group has had a hook.
     hooks: Option<watch::Sender<Hooks>>,
+    /// The settings with which to start the group again once it has stopped, if this host is
+    /// becoming its witness.
+    as_witness: Option<Arc<Group>>,
 }
 
 impl Groups {
@@ -98,15 +101,18 @@ impl Groups {
         for group in groups {
             consume_budget().await;
             if let Some(mut handle) = before.remove(group.name()) {
-                handle.set_hooks(&group.hooks, &mut self.hooks, FirstReport::NowOn);
-                handle.wants(group);
+                if !handle.becomes_witness(group) {
+                    handle.set_hooks(&group.hooks, &mut self.hooks, FirstReport::NowOn);
+                    handle.wants(group);
+                }
                 self.groups.push(handle);
             } else {
                 new.push(self.begin(group));
             }
         }
         let prepared = self.prepare(&mut new).await;
-        for gone in before.into_values() {
+        for mut gone in before.into_values() {
+            gone.as_witness = None;
             gone.wants_none();
             self.groups.push(gone);
         }
@@ -242,7 +248,7 @@ impl Groups {
         let counted = Totals::of([self.gone.counted(), ended.snapshot.borrow().counted()]);
         self.gone = Arc::new(counted);
         let wanted = ended.wanted.borrow().clone();
-        if let Some(group) = wanted {
+        if let Some(group) = wanted.or(ended.as_witness) {
             let mut supervisor = self.begin(&group);
             supervisor.prepare().await?;
             self.spawn(supervisor);
@@ -277,6 +283,7 @@ impl Groups {
             wanted,
             snapshot: seen,
             hooks: None,
+            as_witness: None,
         };
         handle.set_hooks(&group.hooks, &mut self.hooks, FirstReport::TheBeginning);
         self.groups.push(handle);
@@ -312,6 +319,26 @@ impl GroupHandle {
                 from,
             ));
         }
+    }
+
+    /// Stops the group if `group` makes this host its witness, and returns whether it does.
+    ///
+    /// A witness has neither the check nor the hooks. So the group stops at once, as a removed one
+    /// does, and still runs `on-standby` with its old settings.
+    fn becomes_witness(&mut self, group: &Arc<Group>) -> bool {
+        let could_lead = self
+            .wanted
+            .borrow()
+            .as_ref()
+            .is_none_or(|before| !before.is_witness);
+        self.as_witness = (could_lead && group.is_witness).then(|| Arc::clone(group));
+        if self.as_witness.is_some() && self.wanted.send_replace(None).is_some() {
+            info!(
+                group = self.name,
+                "this group is turned off on this host, which from now on only supports its leader"
+            );
+        }
+        self.as_witness.is_some()
     }
 
     fn wants(&self, group: &Arc<Group>) {

@@ -216,7 +216,10 @@ pub(super) fn session_settings(config: &Config, group: &Group) -> String {
     let vips = group.vips.iter();
     let vips = vips.map(|vip| format!("({}, {:?})", vip.address, vip.interface));
     let vips = Vec::from_iter(vips).join(", ");
-    let suffix = if config.manage_vip {
+    // A group that a local file has turned off must not continue a session with which it led.
+    let suffix = if group.is_witness && !config.address_options.is_witness {
+        " direct-lists disabled"
+    } else if config.manage_vip {
         " direct-lists"
     } else {
         ""

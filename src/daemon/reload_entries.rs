@@ -1,7 +1,8 @@
-//! Applier: refuses a reload that adds an entry of `groups` which could never lead on this host,
-//! because its key is not writable or its interface does not exist.
+//! Applier: refuses a reload with an entry of `groups` whose key is not writable, whose interface does
+//! not exist, or whose VIP belongs to another key so far.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::{StreamExt, stream};
@@ -25,11 +26,11 @@ const MAX_CONCURRENT: usize = 8;
 ///
 /// Returns one message for each mistake.
 pub(super) async fn check(old: &Config, new: &Config, is_forced: bool) -> Result<(), Vec<String>> {
-    let mut refusals = if is_forced {
-        Vec::new()
-    } else {
-        missing_interfaces(old, new)
-    };
+    let mut refusals = Vec::new();
+    if !is_forced {
+        refusals.extend(missing_interfaces(old, new));
+        refusals.extend(changed_keys(old, new));
+    }
     let known = BTreeSet::from_iter(old.groups.iter().map(|group| group.name()));
     let is_added = |group: &&Group| group.entry.is_some() && !known.contains(group.name());
     let added = Vec::from_iter(new.groups.iter().map(|group| &**group).filter(is_added));
@@ -69,6 +70,31 @@ fn missing_interfaces(old: &Config, new: &Config) -> Vec<String> {
     missing.map(message).collect()
 }
 
+/// Returns a message for each group that takes a VIP from a group with another trigger key, if either
+/// is an entry. Renaming an entry does so without a visible change of any key. Until all hosts have
+/// the new file, two elections would then decide about one VIP.
+fn changed_keys(old: &Config, new: &Config) -> Vec<String> {
+    let owners = old
+        .groups
+        .iter()
+        .flat_map(|group| group.vips.iter().map(move |vip| (vip.address, group)));
+    let owners = BTreeMap::from_iter(owners);
+    let message = |group: &Arc<Group>| {
+        let (vip, before) = group.vips.iter().find_map(|vip| {
+            let before = owners.get(&vip.address)?;
+            let has_entry = before.entry.is_some() || group.entry.is_some();
+            (has_entry && before.name() != group.name()).then_some((vip.address, before.name()))
+        })?;
+        Some(format!(
+            "{vip} would change from the group {before} to {}, and hosts with different files would \
+             each elect a leader for it; to keep the group, set `trigger-key: {before}`; otherwise \
+             first remove the VIP on all hosts, and add it again afterwards",
+            group.name()
+        ))
+    };
+    new.groups.iter().filter_map(message).collect()
+}
+
 /// Returns a message if the store denies a write to the group's key, or below it.
 async fn denial(client: &AdminClient, group: &Group) -> Option<String> {
     let keys = [
@@ -96,4 +122,39 @@ async fn denial(client: &AdminClient, group: &Group) -> Option<String> {
             crate::wording::store().account
         )
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::config::{Flags, Sources, load};
+
+    fn config(entries: &str) -> Config {
+        let text = format!(
+            "{{dcs-type: consul, trigger-key: v/top, ip: 10.0.0.1, interface: eth0, \
+             vip-elector: {{manage-vip: true, groups: {{{entries}}}}}}}"
+        );
+        let read = |_: &std::path::Path| Ok(text.clone().into_bytes());
+        let sources = Sources {
+            interface_exists: &|name| name == "eth0",
+            ..Sources::of_files(&read)
+        };
+        load(&Flags::for_file("vip.yml"), &sources).unwrap()
+    }
+
+    #[test]
+    fn entry_may_be_renamed_only_if_it_keeps_its_key() {
+        let old = config("dns: {ip: 10.0.0.2, trigger-key: v/dns}");
+        let refusals = |entries| changed_keys(&old, &config(entries)).len();
+        assert_eq!(refusals("names: {ip: 10.0.0.2, trigger-key: v/names}"), 1);
+        assert_eq!(refusals("names: {ip: 10.0.0.2, trigger-key: v/dns}"), 0);
+        assert_eq!(refusals("names: {ip: 10.0.0.3, trigger-key: v/names}"), 0);
+    }
+
+    #[test]
+    fn missing_interface_is_refused_only_if_it_is_new() {
+        let waiting = config("dns: {ip: 10.0.0.2, trigger-key: v/dns, interface: eht0}");
+        assert_eq!(missing_interfaces(&config(""), &waiting).len(), 1);
+        assert_eq!(missing_interfaces(&waiting, &waiting), [""; 0]);
+    }
 }

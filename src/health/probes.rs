@@ -5,6 +5,7 @@
 //! `health-fall` and `health-rise`. So two probes can share a check, although they differ otherwise.
 
 use std::collections::{BTreeMap, HashMap};
+use std::mem::discriminant;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -22,8 +23,8 @@ use crate::config::{HealthTls, Probe, ProbeTarget};
 pub(super) struct Probes {
     checks: HashMap<CheckKey, RunningCheck>,
     probes: HashMap<ProbeKey, (watch::Receiver<Health>, Task)>,
-    /// The result of each group's probe, by the group's name; `None` if the group has no probe.
-    groups: BTreeMap<String, Option<watch::Receiver<Health>>>,
+    /// The result of each group's probe, by the group's name.
+    groups: BTreeMap<String, GroupResult>,
     changed: Arc<Notify>,
 }
 
@@ -38,6 +39,12 @@ pub(super) struct CheckKey {
 }
 
 type ProbeKey = (Arc<Probe>, Arc<HealthTls>);
+
+enum GroupResult {
+    Probe(watch::Receiver<Health>),
+    NoProbe,
+    Witness,
+}
 
 struct RunningCheck {
     /// The latest result; `None` before the first.
@@ -80,25 +87,41 @@ impl Probes {
             groups: std::mem::take(&mut self.groups),
             changed: Arc::default(),
         };
-        // Visit the known groups first, so that a probe that they share with a new group continues
-        // from their previous result.
-        let mut groups = Vec::from_iter(groups);
-        groups.sort_by_key(|group| !old.groups.contains_key(&group.group));
-        for GroupSources {
-            group, probe, tls, ..
-        } in groups
-        {
-            let key = probe.clone().map(|probe| (probe, Arc::clone(tls)));
-            let result = key.map(|key| self.probe(key, old.health(group), &mut old));
-            self.groups.insert(group.clone(), result);
+        let key_of = |group: &GroupSources| Some((group.probe.clone()?, Arc::clone(&group.tls)));
+        // A new probe continues from the previous result of its groups, if they agree on it.
+        let mut known = HashMap::new();
+        for group in groups {
+            let was_probed = old
+                .groups
+                .get(&group.group)
+                .is_some_and(|result| !matches!(result, GroupResult::Witness));
+            let Some(key) = key_of(group).filter(|_| was_probed) else {
+                continue;
+            };
+            let previous = old.health(&group.group);
+            let agreed = known.entry(key).or_insert_with(|| previous.clone());
+            if discriminant(agreed) != discriminant(&previous) {
+                *agreed = Health::Unknown;
+            }
+        }
+        for group in groups {
+            let result = match key_of(group) {
+                Some(key) => {
+                    let known = known.remove(&key).unwrap_or_default();
+                    GroupResult::Probe(self.probe(key, known, &mut old))
+                }
+                None if group.is_witness => GroupResult::Witness,
+                None => GroupResult::NoProbe,
+            };
+            self.groups.insert(group.group.clone(), result);
         }
     }
 
     /// Returns the result of a group's probe.
     pub(super) fn health(&self, group: &str) -> Health {
         match self.groups.get(group) {
-            Some(Some(result)) => result.borrow().clone(),
-            Some(None) => Health::Good,
+            Some(GroupResult::Probe(result)) => result.borrow().clone(),
+            Some(GroupResult::NoProbe | GroupResult::Witness) => Health::Good,
             None => Health::Unknown,
         }
     }

@@ -34,7 +34,7 @@ pub(crate) struct ControlPath(PathBuf);
 
 /// Returns the paths of the control sockets in a directory.
 pub(crate) fn sockets(directory: &RuntimeDirectory) -> Vec<PathBuf> {
-    directory.sockets_of_kind(KIND)
+    directory.files_of_kind(KIND)
 }
 
 /// Creates this process's control socket, after deleting stale ones left by killed processes.

@@ -1,6 +1,7 @@
 //! Records a group's store session on disk, so that the next daemon process can adopt it after a
 //! restart.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -57,6 +58,25 @@ impl LastRecord {
     pub(crate) fn read(directory: &RuntimeDirectory, group: &str) -> Self {
         Self(super::read(&directory.file(group, KIND)))
     }
+}
+
+/// Returns the sessions that are recorded for groups other than `groups`. May block.
+///
+/// Such a session may hold the lock of a group that was removed from the configuration while no
+/// process could release it. If another group adopted the session, that lock would never be freed.
+pub(crate) fn of_other_groups<'a>(
+    directory: &RuntimeDirectory,
+    groups: impl Iterator<Item = &'a str>,
+) -> BTreeSet<SessionId> {
+    let own = BTreeSet::from_iter(groups.map(|group| directory.file(group, KIND)));
+    let others = directory
+        .files_of_kind(KIND)
+        .into_iter()
+        .filter(|path| !own.contains(path));
+    others
+        .filter_map(|path| super::read::<Record>(&path)?.session)
+        .map(SessionId::new)
+        .collect()
 }
 
 impl SessionFile {
@@ -201,6 +221,22 @@ mod tests {
     use std::fs;
 
     use super::*;
+
+    #[test]
+    fn sessions_of_unconfigured_groups_are_found() {
+        let temporary = tempfile::tempdir().unwrap();
+        let directory = RuntimeDirectory::from(temporary.path().to_owned());
+        for group in ["vip/kept", "vip/removed"] {
+            let (name, session) = (group.to_owned(), SessionId::new(format!("of {group}")));
+            let file = SessionFile::of(&directory, group, "a", String::new()).unwrap();
+            assert_eq!(
+                file.remember(&SessionRecord::Live { name, session }),
+                (true, None)
+            );
+        }
+        let found = of_other_groups(&directory, ["vip/kept", "vip/new"].into_iter());
+        assert_eq!(found, [SessionId::new("of vip/removed".to_owned())].into());
+    }
 
     const SETTINGS: &str = "ttl=10s lock-delay=3s check-id=vip";
 

@@ -104,6 +104,7 @@ fn watching(probe: Option<Probe>, check_id: Option<&str>) -> Sources {
 fn group(name: &str, probe: Option<Probe>, check_id: Option<&str>) -> GroupSources {
     GroupSources {
         group: name.to_owned(),
+        is_witness: false,
         probe: probe.map(Arc::new),
         tls: Arc::default(),
         check_id: check_id.map(str::to_owned),
@@ -475,6 +476,49 @@ async fn each_group_follows_its_own_check() {
     host.is_bad("health-url returned HTTP 503, 2 times in a row")
         .await;
     assert!(!untouched.has_changed().unwrap());
+}
+
+#[tokio::test]
+async fn new_check_inherits_no_result_from_other_group_or_from_witness() {
+    let consul = Server::consul();
+    let witness = GroupSources {
+        is_witness: true,
+        ..group("witness", None, None)
+    };
+    let groups = vec![
+        group("bad", Some(command("false")), None),
+        group("g", Some(command("true")), None),
+        witness,
+    ];
+    let mut host = Host::of(
+        Sources {
+            groups,
+            ..watching(None, None)
+        },
+        &consul,
+    );
+    host.of_group("bad")
+        .is_bad("health-command exited with status 1")
+        .await;
+    host.of_group("g").is_good().await;
+    // These checks run only once during the test, which is too few for `rise` and `fall`.
+    let hourly = |text| {
+        Some(Probe {
+            interval: Duration::from_secs(3600),
+            rise: 2,
+            ..command(text)
+        })
+    };
+    let groups = vec![
+        group("bad", hourly("exit 0"), None),
+        group("g", hourly("exit 0"), None),
+        group("witness", hourly("exit 3"), None),
+    ];
+    host.sources.send_modify(|sources| sources.groups = groups);
+    host.of_group("witness")
+        .is_bad("health-command exited with status 3")
+        .await;
+    host.of_group("g").is_good().await;
 }
 
 #[tokio::test]
