@@ -113,7 +113,7 @@ struct Remote {
 }
 
 /// Monitors this host's health in each group, and publishes it through `healths`. `name` stands for
-/// all groups in the log.
+/// all groups in messages about the store.
 ///
 /// Never returns. Aborting it leaves no child process behind.
 ///
@@ -147,22 +147,18 @@ pub async fn run(
         () = follow_checks(name, sources.clone(), consul, &wanted_tx, &listed) => {}
         () = follow_drains(name, sources.clone(), &store, &drained) => {}
         () = polling => {}
-        () = publish_sums(name, sources.clone(), remote, healths) => {}
+        () = publish_sums(sources.clone(), remote, healths) => {}
     }
 }
 
 /// Publishes the health based on the local probes alone. Patroni mode uses this. Never returns.
-pub(crate) async fn run_probes(
-    name: &str,
-    sources: watch::Receiver<Sources>,
-    healths: &GroupHealths,
-) {
+pub(crate) async fn run_probes(sources: watch::Receiver<Sources>, healths: &GroupHealths) {
     let remote = Remote {
         catalog: watch::channel(Catalog::without_checks()).1,
         drain: watch::channel(Health::Good).1,
         polled: watch::channel(BTreeMap::new()).1,
     };
-    publish_sums(name, sources, remote, healths).await;
+    publish_sums(sources, remote, healths).await;
 }
 
 /// Runs a probe once, and returns the probe with its result. If one part of a combined probe fails,
@@ -220,7 +216,6 @@ async fn until(sources: &mut watch::Receiver<Sources>, differ: impl FnMut(&Sourc
 
 /// Runs the local probes, and publishes each group's combined health whenever an input changes.
 async fn publish_sums(
-    name: &str,
     mut sources: watch::Receiver<Sources>,
     mut remote: Remote,
     healths: &GroupHealths,
@@ -251,7 +246,7 @@ async fn publish_sums(
                 )
             }))
         };
-        log::changes(name, configured.groups.len(), changes);
+        log::changes(configured.groups.len(), changes);
         // A closed channel keeps its last value, and only disables its branch.
         tokio::select! {
             () = probes.changed() => {}

@@ -324,7 +324,11 @@ impl File {
             }
         } else if lower.replace('_', "-") == OWN {
             findings.problem_at(&node.key, &written, Fault::MisspeltSection);
-        } else if OWN_OPTIONS.contains(&&*lower) {
+        } else if !follows && lower == ENABLED.name && is_false(&node.content) {
+            // The option also turns the top-level group off where it stands beside that group's `ip`.
+            let found = entry(ENABLED.name, &node.content, written, findings);
+            self.own.extend(found.map(|found| (ENABLED.name, found)));
+        } else if is_misplaced(&lower, &node.content, follows) {
             findings.problem_at(&lower, &written, Fault::OutsideSection);
         } else if let Some(instead) = instead_of(&lower) {
             findings.warning_at(&node.key, &written, WarningKind::Keepalived { instead });
@@ -520,6 +524,19 @@ fn cause(text: &str) -> Option<Fault> {
 fn unreadable_line(bytes: &[u8]) -> usize {
     let readable = bytes.utf8_chunks().next().map_or("", |chunk| chunk.valid());
     1 + readable.matches('\n').count()
+}
+
+fn is_false(content: &Content) -> bool {
+    matches!(content, Content::One(text) if parse_bool(text) == Some(false))
+}
+
+/// Returns whether a top-level `key` is evidently an option that belongs under `vip-elector:`. The
+/// keys `enabled` and `groups` are common words, which a template may set for its own purposes.
+fn is_misplaced(key: &str, content: &Content, follows: bool) -> bool {
+    match key == GROUPS.name {
+        true => !follows && matches!(content, Content::Mapping(_)),
+        false => key != ENABLED.name && OWN_OPTIONS.contains(&key),
+    }
 }
 
 fn lacks_a_value(content: &Content, is_list: bool) -> bool {

@@ -123,7 +123,8 @@ pub(super) fn resolve(
         options.check_against_interval(interval, reader);
     }
     // An entry may turn `preempt` off, and still inherit the top level's `preempt-delay`.
-    if !preempts && !(reader.entry.is_some() && reader.uses_top_level(PREEMPT_DELAY.name)) {
+    let sets_delay = reader.entry.is_none() || !reader.uses_top_level(PREEMPT_DELAY.name);
+    if sets_delay && !preempts {
         reader.warn_without_effect(PREEMPT_DELAY.name, preempt_delay.as_ref(), PREEMPT.name);
     }
     let liveness_ttl = options.liveness_ttl.as_ref().map(|ttl| ttl.value.duration);

@@ -266,17 +266,14 @@ impl ProcessContext {
     /// Returns whether this group can adopt the session that the previous process has recorded.
     fn classify_session(&self, group: &Group, last: &LastRecord) -> Result<PreviousSession, Error> {
         let file = self.session_file(group, session_settings(&self.config, group))?;
-        Ok(match file.classify(last) {
-            PreviousSession::Adoptable { name, session }
-                if self.orphaned_sessions.contains(&session) =>
-            {
-                PreviousSession::Leftover {
-                    name,
-                    session: Some(session),
-                }
-            }
-            previous => previous,
-        })
+        let previous = file.classify(last);
+        if let PreviousSession::Adoptable { name, session } = &previous
+            && self.orphaned_sessions.contains(session)
+        {
+            let (name, session) = (name.clone(), Some(session.clone()));
+            return Ok(PreviousSession::Leftover { name, session });
+        }
+        Ok(previous)
     }
 
     fn session_file(&self, group: &Group, lease_params: String) -> Result<SessionFile, Error> {

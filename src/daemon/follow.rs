@@ -94,7 +94,7 @@ pub(super) async fn supervise(
     let mut hooked = JoinSet::new();
     let telling = hooks::run_hooks(hooks.clone(), snapshot.clone(), FirstReport::TheBeginning);
     hooked.spawn(telling);
-    let health = start_probe(&mut services, name);
+    let health = start_probe(&mut services, &name);
     services.open_control().await;
     let reach_tx = cluster.start_checks(&mut services, &config);
     let ready = report_ready(services.systemd.clone(), snapshot, lock_delay);
@@ -271,15 +271,15 @@ fn abilities(
     }
 }
 
-fn start_probe(services: &mut Services, name: String) -> watch::Receiver<Health> {
+fn start_probe(services: &mut Services, name: &str) -> watch::Receiver<Health> {
     let (sources, healths) = (
         services.active.derive(health::Sources::of),
         health::GroupHealths::default(),
     );
-    let health = healths.subscribe(&name);
+    let health = healths.subscribe(name);
     services
         .tasks
-        .spawn(async move { health::run_probes(&name, sources, &healths).await });
+        .spawn(async move { health::run_probes(sources, &healths).await });
     health
 }
 

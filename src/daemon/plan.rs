@@ -301,7 +301,38 @@ mod tests {
             has_fence: true,
         };
         let groups = vec![Arc::clone(&config.groups[0]); groups];
-        GroupPlan::new(host, &Scale::of(config, &groups), &groups[0])
+        let scaled = Config {
+            groups,
+            ..config.clone()
+        };
+        GroupPlan::new(host, &Scale::of(&scaled, None), &config.groups[0])
+    }
+
+    #[test]
+    fn process_keeps_sharing_heartbeats_once_it_has_had_several_groups() {
+        let one = config_with("ip: 192.0.2.10");
+        let two = Config {
+            groups: vec![Arc::clone(&one.groups[0]); 2],
+            ..one.clone()
+        };
+        let first = Scale::of(&one, None);
+        let second = Scale::of(&two, Some(&first));
+        let third = Scale::of(&one, Some(&second));
+        let shares = [first, second, third].map(|scale| scale.pacing.shares_heartbeats);
+        assert_eq!(shares, [false, true, true]);
+    }
+
+    #[test]
+    fn group_that_is_turned_off_locally_cannot_adopt_its_earlier_session() {
+        let config = config_with("ip: 192.0.2.10");
+        let witness = Group {
+            is_witness: true,
+            ..Group::clone(&config.groups[0])
+        };
+        assert_ne!(
+            session_settings(&config, &witness),
+            session_settings(&config, &config.groups[0])
+        );
     }
 
     #[test]
@@ -325,7 +356,7 @@ mod tests {
                 has_fence: false,
             };
             let group = &config.groups[0];
-            let plan = GroupPlan::new(host, &Scale::of(config, &config.groups), group);
+            let plan = GroupPlan::new(host, &Scale::of(config, None), group);
             let settings = plan.binding_settings(watch::channel(None).1);
             let delays = [settings.lock_delay, settings.session_lock_delay];
             assert_eq!(
@@ -360,7 +391,7 @@ mod tests {
                 machine,
                 has_fence,
             };
-            let plan = GroupPlan::new(host, &Scale::of(config, &config.groups), &config.groups[0]);
+            let plan = GroupPlan::new(host, &Scale::of(config, None), &config.groups[0]);
             let published = plan.binding_settings(watch::channel(None).1).lock_delay;
             assert_eq!(published, plan.lease_params.lock_delay());
             let direct = plan.lease_params.direct().lock_delay();

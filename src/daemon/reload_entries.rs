@@ -57,10 +57,11 @@ fn missing_interfaces(old: &Config, new: &Config) -> Vec<String> {
     let files = BTreeSet::from_iter(with_entries.map(|group| group.file.as_path()));
     let missing = new.warnings.iter().filter(|warning| {
         warning.kind == WarningKind::NoInterfaceYet
-            && warning
-                .origin
-                .file()
-                .is_some_and(|file| files.contains(file))
+            && (!new.has_many_groups()
+                || warning
+                    .origin
+                    .file()
+                    .is_some_and(|file| files.contains(file)))
             && warning
                 .value
                 .as_deref()

@@ -13,7 +13,7 @@ use crate::logging::TRANSITION;
 const MAX_NAMED: usize = 5;
 
 /// Logs `changes`. A change that affects each of several `groups` is logged under the name `all`.
-pub(super) fn changes(all: &str, groups: usize, changes: Vec<Change<'_>>) {
+pub(super) fn changes(groups: usize, changes: Vec<Change<'_>>) {
     let mut alike: Vec<(&Change<'_>, Vec<&str>)> = Vec::new();
     for change in &changes {
         let is_like = |first: &Change<'_>| {
@@ -27,7 +27,7 @@ pub(super) fn changes(all: &str, groups: usize, changes: Vec<Change<'_>>) {
     }
     for (change, names) in alike {
         let group = match names.split_at_checked(MAX_NAMED) {
-            _ if names.len() == groups && groups > 1 => all.to_owned(),
+            _ if names.len() == groups && groups > 1 => "all".to_owned(),
             Some((named, rest @ [_, ..])) => {
                 format!("{} and {} more", named.join(", "), rest.len())
             }

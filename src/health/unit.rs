@@ -140,6 +140,9 @@ struct Inspector {
     /// The part of a wrapper that was last seen running. systemd forgets a stopped unit that nothing
     /// else refers to, and then no longer lists it as a part.
     last_running: Option<String>,
+    /// Whether PostgreSQL's default socket has stayed open since a part was last seen running. The
+    /// socket then belongs to a connection pooler, not to a server that has replaced the part.
+    may_have_pooler: bool,
 }
 
 impl Inspector {
@@ -166,38 +169,40 @@ impl Inspector {
         parts.extend(self.last_running.clone());
         for name in parts {
             let part = self.systemctl.show(&name).await?;
-            if state_to_result(part.get("ActiveState")).is_ok()
-                || runs_anyway(part.get("PIDFile")).await
-            {
-                self.last_running = Some(name);
+            if state_to_result(part.get("ActiveState")).is_ok() || is_alive(part.get("PIDFile")) {
+                (self.last_running, self.may_have_pooler) = (Some(name), true);
                 return Ok(Ok(()));
             }
             stopped.push((name, part));
+        }
+        let mut pid_files = stopped
+            .iter()
+            .map(|(_, part)| Path::new(part.get("PIDFile")));
+        if let Some(pid_file) = pid_files.find(|path| path.starts_with("/run"))
+            && self.has_postgres_beside(pid_file).await
+        {
+            return Ok(Ok(()));
         }
         Ok(wrapper::without_running_part(
             &stopped,
             self.last_running.as_deref(),
         ))
     }
+
+    /// Returns whether another program, such as Patroni or `pg_ctl`, runs a PostgreSQL server instead
+    /// of the stopped unit that has this `pid_file`. A server with its own data directory writes no
+    /// such file, but usually puts its socket into the same directory.
+    async fn has_postgres_beside(&mut self, pid_file: &Path) -> bool {
+        let is_open = UnixStream::connect(pid_file.with_file_name(".s.PGSQL.5432"))
+            .await
+            .is_ok();
+        self.may_have_pooler &= is_open;
+        is_open && !self.may_have_pooler
+    }
 }
 
-/// Returns whether another program, such as Patroni or `pg_ctl`, runs the service of a stopped unit
-/// that has this `pid_file`.
-async fn runs_anyway(pid_file: &str) -> bool {
-    is_alive(pid_file)
-        || pid_file.starts_with("/run/") && has_postgres_beside(Path::new(pid_file)).await
-}
-
-/// Returns whether a PostgreSQL server listens on the default socket in the directory of `pid_file`.
-/// A server with its own data directory writes no PID file there. Other sockets prove nothing,
-/// because a connection pooler puts its socket into the same directory.
-async fn has_postgres_beside(pid_file: &Path) -> bool {
-    UnixStream::connect(pid_file.with_file_name(".s.PGSQL.5432"))
-        .await
-        .is_ok()
-}
-
-/// Returns whether `pid_file` names a process that exists.
+/// Returns whether `pid_file` names a process that exists. For a stopped unit, this shows that
+/// another program, such as Patroni or `pg_ctl`, has started the service since.
 fn is_alive(pid_file: &str) -> bool {
     // Read only a regular file on tmpfs, because this thread must not block.
     let path = Path::new(pid_file);
@@ -242,15 +247,22 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn only_live_default_socket_shows_that_postgres_runs_without_its_unit() {
+    async fn default_socket_shows_postgres_without_unit_unless_socket_outlived_unit() {
         let directory = tempfile::tempdir().unwrap();
-        let path = |name| directory.path().join(name);
-        let _pooler = tokio::net::UnixListener::bind(path(".s.PGSQL.6432")).unwrap();
-        assert!(!has_postgres_beside(&path("17-main.pid")).await);
-        let server = tokio::net::UnixListener::bind(path(".s.PGSQL.5432")).unwrap();
-        assert!(has_postgres_beside(&path("17-main.pid")).await);
-        drop(server);
-        assert!(!has_postgres_beside(&path("17-main.pid")).await);
+        let pid_file = directory.path().join("17-main.pid");
+        let socket = directory.path().join(".s.PGSQL.5432");
+        let mut inspector = Inspector {
+            may_have_pooler: true,
+            ..Inspector::default()
+        };
+        let pooler = tokio::net::UnixListener::bind(&socket).unwrap();
+        assert!(!inspector.has_postgres_beside(&pid_file).await);
+        drop(pooler);
+        std::fs::remove_file(&socket).unwrap();
+        assert!(!inspector.has_postgres_beside(&pid_file).await);
+        let _server = tokio::net::UnixListener::bind(&socket).unwrap();
+        assert!(inspector.has_postgres_beside(&pid_file).await);
+        assert!(Inspector::default().has_postgres_beside(&pid_file).await);
     }
 
     #[test]

@@ -27,9 +27,7 @@ pub(crate) struct DaemonSigns<'a> {
 
 /// Returns the reason in the report of `host`, unless the report is outdated at the Unix time `at`.
 pub(crate) fn reported_reason(entries: &GroupRead, host: &str, at: u64) -> Option<ReportedReason> {
-    let report = HostReport::stored(entries, host)?;
-    let is_recent = at.saturating_sub(report.at?) <= HostReport::OUTDATED;
-    report.not_leading.filter(|_| is_recent)
+    HostReport::of_unfit(entries, host, at)?.not_leading
 }
 
 /// Returns why a host cannot lead a group. `reported` is the reason in its report for that group.

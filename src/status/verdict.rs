@@ -144,6 +144,17 @@ fn evaluate_with_leader(
     for reason in drift::compare(leader, &settings) {
         verdict.push(reason);
     }
+    // A wrong copy of the file may be just what makes a host unfit, so compare those hosts too.
+    let unfit = Vec::from_iter(election.entries.reports.iter().filter_map(|(host, _)| {
+        Some((
+            host.as_str(),
+            HostReport::of_unfit(election.entries, host, election.at)?.settings?,
+        ))
+    }));
+    for (host, of_host) in &unfit {
+        settings.entry(host).or_insert(of_host);
+    }
+    verdict.notes.extend(drift::compare_files(&settings));
     let strays = stray_vip::on_unfit_hosts(election, leader, reports);
     verdict.reasons.extend(strays);
     takeover

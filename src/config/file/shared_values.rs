@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::super::options::{self, ADDRESSES, GROUPS};
+use super::super::options::{self, ADDRESSES, ENABLED, GROUPS};
 use super::super::text::is_command;
 use super::{AddressEntry, File};
 
@@ -42,8 +42,17 @@ impl File {
             (GROUPS.name, names.join(",")),
         ];
         values.extend(lists.into_iter().filter(|(_, list)| !list.is_empty()));
+        for group in &mut self.groups {
+            group.record_shared_values();
+            // Hosts that disagree about the top-level group have no group in which they would compare
+            // their top levels.
+            if let (Some(enabled), Some(of_entry)) =
+                (values.get(ENABLED.name), &mut group.shared_values)
+            {
+                of_entry.insert("the top level's enabled", enabled.clone());
+            }
+        }
         self.shared_values = Some(values);
-        self.groups.iter_mut().for_each(Self::record_shared_values);
     }
 
     /// Returns the recorded values; `None` unless the file sets `machine-file`.

@@ -99,10 +99,8 @@ fn daemon_health_is_unknown_when_daemon_provides_no_report() {
 
 #[test]
 fn unresponsive_daemon_is_reported_as_problem() {
-    let mut findings = Findings::of(None);
-    report_unresponsive(&mut findings);
     assert_alone(
-        &findings.done(),
+        &tests::bad(report_unresponsive),
         Level::Problem,
         "daemon",
         "does not respond",

@@ -33,22 +33,31 @@ impl Snapshot {
         let has_stray_vip = self.stray_vip(checks).is_some();
         let had_stray_vip = stored.iter().flat_map(stray_vip::reasons_in).count() > 0;
         let had_reason = stored.iter().any(|stored| stored.not_leading.is_some());
+        // A report of a live session that is not ours comes from another machine with the same name.
+        let is_of_twin = stored.as_ref().is_some_and(|stored| {
+            let mut live = entries.candidates.iter().chain(&entries.witnesses);
+            live.any(|host| {
+                host.session.as_str() == stored.session && session != Some(&host.session)
+            })
+        });
         let may_write = stored.is_some() || self.is_own_key(entries);
         let mut report = if self.leader().is_some()
             && (takes_part || may_write && (has_stray_vip || had_stray_vip))
         {
             self.whole_report(now, checks)?
         } else if may_write
+            && !is_of_twin
             && self.status.not_a_lock.is_none()
             && (not_leading.is_some() || had_reason)
         {
-            // Change only the reason and the time. The host may become a candidate again with the
+            // Change only the reason, the settings and the time. The host may become a candidate again with the
             // same session, and readers would then take findings from the time of its failure, such
             // as a closed service port, for current ones.
             let mut report = match &stored {
                 Some(stored) => stored.clone(),
                 None => self.whole_report(now, checks)?.without_findings(),
             };
+            report.settings = checks.settings.get(&self.about.group).cloned();
             // The new time must not prolong an earlier report of a stray VIP.
             report.reasons.retain(|_| !had_stray_vip);
             report

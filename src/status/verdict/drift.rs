@@ -109,15 +109,18 @@ pub(crate) fn compare(leader: &str, hosts: &BTreeMap<&str, &Settings>) -> Vec<Re
             )
         })
     });
-    let files = [
+    lock_delays(hosts).into_iter().chain(lacks).collect()
+}
+
+/// Returns notes about the differences between the hosts' copies of a shared file.
+pub(super) fn compare_files(
+    hosts: &BTreeMap<&str, &Settings>,
+) -> impl Iterator<Item = Reason> + use<> {
+    let notes = [
         other_files(hosts, "", |settings| settings.file.as_ref()),
-        other_files(hosts, " of this group", |settings| settings.entry.as_ref()),
+        other_files(hosts, " for this group", |settings| settings.entry.as_ref()),
     ];
-    lock_delays(hosts)
-        .into_iter()
-        .chain(lacks)
-        .chain(files.into_iter().flatten())
-        .collect()
+    notes.into_iter().flatten()
 }
 
 /// Returns a note if one `part` of the shared file differs between the hosts that publish it.

@@ -354,6 +354,14 @@ impl HostReport {
         Some((self.server.as_deref()?, &self.links)).filter(|_| !self.links.is_empty())
     }
 
+    /// Returns the stored report of `host` if it says why the host cannot lead, and is not outdated
+    /// at the Unix time `at`.
+    pub(crate) fn of_unfit(entries: &GroupRead, host: &str, at: u64) -> Option<Self> {
+        let report = Self::stored(entries, host)?;
+        let is_recent = at.saturating_sub(report.at?) <= Self::OUTDATED;
+        (is_recent && report.not_leading.is_some()).then_some(report)
+    }
+
     pub(crate) fn stored(entries: &GroupRead, host: &str) -> Option<Self> {
         let (_, content) = entries.reports.iter().find(|(name, _)| name == host)?;
         let mut report: Self = serde_json::from_slice(content).ok()?;

@@ -164,6 +164,12 @@ fn disabled_top_level_leaves_entries_and_their_keys() {
     let without_top = TOP.replace("  priority: 5", "  enabled: false");
     assert_eq!(names(&host(&without_top).good()), ["vip/dns"]);
     assert_eq!(names(&with_option("enabled: false").good()), ["vip/vip"]);
+    assert_eq!(
+        names(&host(format!("enabled: false\n{TOP}")).good()),
+        ["vip/dns"]
+    );
+    let stray = Host::minimal("enabled: true\ngroups: [db]\n").good();
+    assert_eq!(stray.warnings.len(), 2);
     let refusal = host(without_top + "      enabled: false\n").refusal();
     assert!(refusal.contains("last group"), "{refusal}");
 }
