@@ -300,21 +300,24 @@ mod tests {
             machine: Some(MachineId(1)),
             has_fence: true,
         };
-        let groups = vec![Arc::clone(&config.groups[0]); groups];
-        let scaled = Config {
-            groups,
-            ..config.clone()
-        };
-        GroupPlan::new(host, &Scale::of(&scaled, None), &config.groups[0])
+        GroupPlan::new(
+            host,
+            &Scale::of(&repeated(config, groups), None),
+            &config.groups[0],
+        )
+    }
+
+    /// Returns `config` with `count` copies of its group.
+    fn repeated(config: &Config, count: usize) -> Config {
+        let mut config = config.clone();
+        config.groups = vec![Arc::clone(&config.groups[0]); count];
+        config
     }
 
     #[test]
     fn process_keeps_sharing_heartbeats_once_it_has_had_several_groups() {
         let one = config_with("ip: 192.0.2.10");
-        let two = Config {
-            groups: vec![Arc::clone(&one.groups[0]); 2],
-            ..one.clone()
-        };
+        let two = repeated(&one, 2);
         let first = Scale::of(&one, None);
         let second = Scale::of(&two, Some(&first));
         let third = Scale::of(&one, Some(&second));

@@ -254,8 +254,8 @@ mod tests {
             "{text}  manage-vip: true\n  machine-file: {}\n",
             files::MACHINE
         );
-        let config = files::load_shared(&join, "other", &text).unwrap();
-        overlap(&own, is_added, "other", &config)
+        let load = || files::load_shared(&join, "other", &text).unwrap();
+        overlap(&own, is_added, "other", &load())
     }
 
     #[test]
