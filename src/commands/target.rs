@@ -84,6 +84,7 @@ pub(super) fn find(
         Purpose::Operate => {
             // These commands never assign the VIP, and its interface may not exist on this host.
             cli.flags.set(MANAGE_VIP.name, ["false"]);
+            cli.flags.is_for_command = true;
             (TriggerKeyFlag::take(&mut cli), Vec::new())
         }
     };

@@ -21,6 +21,9 @@ pub struct Flags {
     pub config_dir: Option<PathBuf>,
     /// Whether the flags and files are for Patroni mode rather than for an election.
     pub follow: bool,
+    /// Whether an operator command, such as `status`, loads the configuration. Such a command turns
+    /// `manage-vip` off for itself, but must still know of which groups this host is a witness.
+    pub(crate) is_for_command: bool,
     /// Whether `--verbose` was given, which sets the default log level to debug in Patroni mode.
     pub verbose: bool,
     /// The flags that have no field of their own. Maps a flag's name, without dashes, to its values

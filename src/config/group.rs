@@ -119,7 +119,7 @@ impl<'a> Draft<'a> {
         let disabled = reader.option(&ENABLED).filter(|enabled| !enabled.value);
         // A group that is turned off only on this host runs on the others, and needs this host's
         // support during a store outage.
-        if disabled.is_some() && !(file.sets_enabled_locally() && reader.manage_vip) {
+        if disabled.is_some() && !(file.sets_enabled_locally() && reader.allows_witness()) {
             return None;
         }
         reader.is_witness |= disabled.is_some();

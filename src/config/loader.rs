@@ -71,7 +71,7 @@ fn assemble(reader: &mut Reader<'_>) -> Option<Config> {
     let process = Process::resolve(reader);
     let manage_vip = reader.manage_vip;
     let address_options = address_options::resolve(reader);
-    reader.is_witness = manage_vip && address_options.is_witness;
+    reader.is_witness = reader.allows_witness() && address_options.is_witness;
     let unmanaged = (!manage_vip).then_some(MANAGE_VIP.name);
     let address_lifetime = reader.get_unless(unmanaged, &ADDRESS_LIFETIME);
     let peer_listen = follow.as_ref().map(|follow| follow.listen);

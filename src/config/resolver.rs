@@ -41,6 +41,11 @@ impl Reader<'_> {
         found.map_or(option.syntax.default, |found| found.value)
     }
 
+    /// Returns whether this host can be a witness, which requires a daemon that manages the VIP.
+    pub(super) fn allows_witness(&self) -> bool {
+        self.manage_vip || self.flags.is_for_command
+    }
+
     /// Records a process-wide option's value, so that `check-config` can print it and a reload can
     /// detect a change. Per-group options are skipped, because their values are later read from the
     /// `Group`.

@@ -1,6 +1,7 @@
 //! Applier: finds the systemd unit that uses this configuration, and tests whether the unit's user
 //! can open the configured files.
 
+use std::collections::BTreeSet;
 use std::ffi::CString;
 use std::fs;
 use std::io::ErrorKind;
@@ -77,7 +78,8 @@ fn exposed_files(config: &Config) -> Vec<String> {
     }
     let groups = config.groups.iter();
     let files = groups.flat_map(|group| [group.file.clone(), local_file(&group.file)]);
-    files
+    BTreeSet::from_iter(files)
+        .into_iter()
         .filter(|file| file.metadata().is_ok_and(|about| about.mode() & 0o004 != 0))
         .map(|file| file.display().to_string())
         .collect()

@@ -61,6 +61,7 @@ pub(crate) fn loaded_configuration(
             let settings = running.find(|settings| settings.pid() == Some(control.pid))?;
             let named = std::mem::replace(&mut cli.flags, settings.cli.flags.clone());
             cli.flags.set(MANAGE_VIP.name, named.get(MANAGE_VIP.name));
+            cli.flags.is_for_command = named.is_for_command;
             cli.flags.vip_manager_config = named.vip_manager_config;
             cli.flags.config_dir = named.config_dir;
             files.load(&settings, &cli, sources)?

@@ -69,8 +69,8 @@ fn reason(store: &Wording, state: State, host: &str, removed: &[IpAddr], result:
         false => String::new(),
     };
     let remedy = format!(
-        "{after_update}delete the VIP from the file on {host} and reload (stop the daemon if no \
-         VIP is left). To undo the removal: sudo vip-elector resume --ip ADDRESS"
+        "{after_update}delete the VIP from the file on {host} and reload (if the group has no \
+         other VIP, delete its entry or stop its daemon). To undo the removal: sudo vip-elector resume --ip ADDRESS"
     );
     state.because(Kind::Removed, what, remedy)
 }

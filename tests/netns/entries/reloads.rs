@@ -7,6 +7,7 @@ use libtest_mimic::Trial;
 use nix::sys::signal::Signal;
 use vip_lab::cluster::{Group, Host, SETTLE_LIMIT, SharedFile, Store};
 use vip_lab::process::{Log, Process};
+use vip_lab::time::until;
 use vip_lab::verdict::{self, Expected};
 
 use super::{
@@ -34,6 +35,14 @@ pub(super) fn trials() -> Vec<Trial> {
     trials.extend(on_both_stores(
         "group_moves_from_own_daemon_into_entry_with_one_handover",
         merged,
+    ));
+    trials.extend(on_both_stores(
+        "entry_removed_before_upgrade_moves_to_other_host",
+        removed_before_upgrade,
+    ));
+    trials.push(trial(
+        "leader_that_turns_entry_off_runs_on_standby_hook",
+        turned_off_on_leader,
     ));
     trials
 }
@@ -95,6 +104,50 @@ fn typo() -> Result<(), String> {
         cluster.fail_group_check(host, &Group::entry(3))?;
         until_unserved(cluster, 3)?;
         assert_eq!(moved_groups(cluster, start)?, [3]);
+        Ok(())
+    })
+}
+
+/// The new process does not know the group, so it must not renew the session of the group's lock.
+fn removed_before_upgrade(store: Store) -> Result<(), String> {
+    let setup = setup(store, 2, SharedFile::new(2)).hosts(2).servers(1);
+    setup.daemon(daemon()).run(|cluster, _| {
+        until_ready(cluster)?;
+        let old = leader(cluster, 2)?;
+        cluster.write_shared_file(&old, &SharedFile::new(1))?;
+        cluster.upgrade_daemon(&old)?;
+        successor(cluster, 2, &old)?;
+        Ok(())
+    })
+}
+
+fn turned_off_on_leader() -> Result<(), String> {
+    let file = SharedFile::new(2).set(2, "on-standby", "touch {directory}/demoted");
+    let setup = setup(Store::Etcd, 2, file.clone()).hosts(2).servers(1);
+    setup.daemon(daemon()).run(|cluster, _| {
+        until_ready(cluster)?;
+        let old = leader(cluster, 2)?;
+        let directory = cluster.host(&old)?.directory();
+        let demoted = directory.join("demoted");
+        // The hook may have run once already, if the daemon started as a standby.
+        let _ = fs::remove_file(&demoted);
+        fs::create_dir(directory.join("local"))?;
+        fs::write(
+            directory.join("local").join(SharedFile::NAME),
+            "vip-elector:\n  groups:\n    g2:\n      enabled: false\n",
+        )?;
+        try_reload(cluster, &old, &file)??;
+        successor(cluster, 2, &old)?;
+        until("the hook to run", LIMIT, || {
+            fs::metadata(&demoted).map_err(|error| error.to_string())
+        })?;
+
+        // Commands on that host still know the group.
+        let (_, printed) = cluster.host(&old)?.output(&["status", "g2"])?;
+        assert!(printed.contains("(this host)  witness"), "{printed}");
+        for wrong in ["without a config file", "this host has no health check"] {
+            assert!(!printed.contains(wrong), "{printed}");
+        }
         Ok(())
     })
 }
