@@ -117,6 +117,11 @@ impl ReportedReason {
         }
     }
 
+    /// Returns whether `self` and `other` are the same reason, possibly in different words.
+    pub(crate) fn is_same_as(&self, other: &Self) -> bool {
+        (&self.since, &self.codes, &self.session) == (&other.since, &other.codes, &other.session)
+    }
+
     /// Returns the reason in a form that is safe to show.
     pub(crate) fn read(self) -> NotLeadingReason {
         let line = |text: &str| cut(&printable(text), MAX_REASON);

@@ -10,7 +10,7 @@ use vip_base::lock::lock;
 ///
 /// The reason may quote a health check's output, which can differ on every run. Without this limit,
 /// each run would cause a write to the store.
-const REWORDED_AFTER: Duration = Duration::from_secs(10);
+pub const REWORDED_AFTER: Duration = Duration::from_secs(10);
 
 /// Returns whether a host must republish its reason for being unable to lead. `written` is the
 /// reason in the store, `age` the time since it was written, and `present` the current reason.

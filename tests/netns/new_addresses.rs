@@ -192,13 +192,13 @@ fn share(cluster: &Cluster, host: &str) -> Outcome {
         dir.join(cluster.group().file()),
         format!("trigger-value: {host}\n"),
     );
-    fs::write(dir.join("machine"), &name)?;
+    fs::write(dir.join("machine.yml"), &name)?;
     let text = fs::read_to_string(&file)?
         .replace(&name, "")
         .replace("interface: eth0\n", "");
     fs::write(
         file,
-        text + "vip-elector:\n  machine-file: machine\n  addresses: [10.77.0.201]\n",
+        text + "vip-elector:\n  machine-file: machine.yml\n  addresses: [10.77.0.201]\n",
     )?;
     run(cluster, host, &["reload"]).map(drop)
 }

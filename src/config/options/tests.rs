@@ -1,5 +1,4 @@
 use std::collections::BTreeMap;
-use std::path::Path;
 
 use super::*;
 use crate::config::{Config, Flags, Sources, load};
@@ -32,7 +31,11 @@ fn with(name: &str, value: &str) -> Option<Config> {
         (PREEMPT.name, "true"),
         (CHECK_ID.name, "web"),
     ]);
-    own.insert(name, value);
+    // A group that the shared file turns off ceases to exist, so set that option in the local file.
+    match name == ENABLED.name {
+        true => own.insert(MACHINE_FILE.name, "/machine.yml"),
+        false => own.insert(name, value),
+    };
     let file = format!(
         "{{dcs-type: consul, trigger-key: k, ip: 192.0.2.10, netmask: 24, interface: eth0, vip-elector: {own:?}}}"
     );
@@ -40,9 +43,11 @@ fn with(name: &str, value: &str) -> Option<Config> {
     flags.vip_manager_config.push("/a.yml".into());
     let sources = Sources {
         environment: &|_| None,
-        read: &|path| match path == Path::new("/a.yml") {
-            true => Ok(file.clone().into_bytes()),
-            false => Err(std::io::ErrorKind::NotFound.into()),
+        read: &|path| match path.to_str() {
+            Some("/a.yml") => Ok(file.clone().into_bytes()),
+            Some("/local/a.yml") => Ok(format!("vip-elector: {{{name}: {value}}}").into_bytes()),
+            Some("/machine.yml") => Ok(b"trigger-value: web1".to_vec()),
+            _ => Err(std::io::ErrorKind::NotFound.into()),
         },
         list: &|_| Ok(Vec::new()),
         interface_exists: &|_| true,

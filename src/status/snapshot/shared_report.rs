@@ -5,6 +5,7 @@ use std::sync::Arc;
 use vip_core::election::candidate::GroupRead;
 use vip_core::election::time::Timestamp;
 use vip_store::entries::MAX_REPORT;
+use vip_store::reason::REWORDED_AFTER;
 
 use super::Snapshot;
 use crate::status::Role;
@@ -65,7 +66,16 @@ impl Snapshot {
             return None;
         };
         (report.at, report.not_leading) = (Some(checks.at), not_leading);
-        let stored = stored.unwrap_or_default();
+        let mut stored = stored.unwrap_or_default();
+        // The wording can change with every run of a check. That alone must not cause a write each
+        // time, so treat the stored wording as current while the report is recent.
+        if let (Some(at), Some(old), Some(new)) =
+            (stored.at, &mut stored.not_leading, &report.not_leading)
+            && old.is_same_as(new)
+            && checks.at.abs_diff(at) <= REWORDED_AFTER.as_secs()
+        {
+            old.clone_from(new);
+        }
         let renewal = match has_stray_vip {
             true => stray_vip::RENEWAL_SECS,
             false => HostReport::RENEWED,
