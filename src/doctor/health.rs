@@ -101,7 +101,8 @@ fn evaluate_probe(
                 why.map(|why| format!("{what} {why} (run as the current user, not as the daemon's user)")),
                 AS_ROOT,
             ),
-        (ProbeResult::Answered(Err(why)), Some((true, _))) => findings.warning(
+        // A failure may be transient, unless the unit does not exist.
+        (ProbeResult::Answered(Err(why)), Some((true, _))) if !why.causes.contains(&Cause::UnitMissing) => findings.warning(
             Subject::Health,
             why.map(|why| format!("{what} {why}, but the daemon still reports this host as healthy")),
             format!(
@@ -110,7 +111,7 @@ fn evaluate_probe(
                 disagreement_advice(target)
             ),
         ),
-        (ProbeResult::Answered(Err(why)), Some((false, _)) | None) => findings.problem(
+        (ProbeResult::Answered(Err(why)), _) => findings.problem(
             Subject::Health,
             why.map(|why| {
                 if facts.runs && facts.daemon.is_none() {

@@ -64,6 +64,18 @@ fn health_check_that_fails_for_doctor_is_only_a_warning_if_it_passes_for_the_dae
 }
 
 #[test]
+fn missing_unit_is_problem_even_while_daemon_reports_healthy() {
+    let mut facts = facts(
+        ProbeTarget::Unit("haproxi.service".to_owned()),
+        Ok(()),
+        Some(true),
+    );
+    let missing = Explanation::from("does not exist").with(Cause::UnitMissing);
+    facts.probe.as_mut().unwrap().1 = ProbeResult::Answered(Err(missing));
+    assert_alone(&bad(&facts), Level::Problem, "health", "does not exist");
+}
+
+#[test]
 fn health_command_failing_as_other_user_is_reported_as_unknown() {
     let as_nobody_user = |what| HealthFacts {
         is_daemons_user: false,
