@@ -409,10 +409,25 @@
             holds "$1" "len(groups) == len(keys) and all(roles(group, True) & {'leader', 'candidate', 'witness', 'drained'} for group in groups)" "$keys"
           }
           {{ unpack }}
+          # Undoes the installation of files that a reload has refused, because the next start of the
+          # daemon would use them.
+          restore() {
+            for file in "local/$1.yml" "$1.yml"; do
+              if [ -e "$stage/previous/$file" ]; then
+                cp -p "$stage/previous/$file" "$etc/$file.new"; mv "$etc/$file.new" "$etc/$file"
+              elif [ "$file" != "$1.yml" ] && [ -e "$file" ]; then
+                rm "$etc/$file"
+              fi
+            done
+            # Clear the refusal from the daemon's verdict.
+            systemctl reload "vip-elector@$1" || true
+          }
           apply() {
             unit=vip-elector@$1 keys=$(changed "$1")
+            mkdir -p "$stage/previous/local"
             for file in "local/$1.yml" "$1.yml"; do
               [ -e "$file" ] || continue
+              [ ! -e "$etc/$file" ] || cp -p "$etc/$file" "$stage/previous/$file"
               install -D -m 640 -g vip-elector-etcd "$file" "/etc/vip-elector/$file.new"; mv "/etc/vip-elector/$file.new" "/etc/vip-elector/$file"
             done
             if ! runs "$1"; then
@@ -422,7 +437,7 @@
               return
             fi
             if ! said=$(vip-elector reload "$(systemctl show --value -p MainPID "$unit")" 2>&1); then
-              case $said in *'needs a restart'*) systemctl restart "$unit" ;; *) fail "$said" ;; esac
+              case $said in *'needs a restart'*) systemctl restart "$unit" ;; *) restore "$1"; fail "$said" ;; esac
             fi
             # Fail early on this warning, because the role of the host changes only after several
             # attempts.

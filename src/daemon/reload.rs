@@ -105,6 +105,10 @@ impl<A: Send + 'static> Reloading<A> {
 
     async fn apply_config(&self, config: Config, access: A, is_forced: bool) -> Outcome {
         let old = self.active.get();
+        // Report these mistakes before advising a restart, which would not detect them.
+        if self.prober.is_some() {
+            reload_entries::check(&old, &config, is_forced).await?;
+        }
         let changes = old.restart_for(&config);
         if !changes.is_empty() {
             let changes = changes.into_iter();
@@ -118,7 +122,6 @@ impl<A: Send + 'static> Reloading<A> {
             return Err(settings.iter().map(ToString::to_string).collect());
         }
         if let Some(prober) = &self.prober {
-            reload_entries::check(&old, &config, is_forced).await?;
             reload_addresses::check(&old, &config, &self.registry, prober).await?;
         }
         let (failing, handover) =

@@ -11,7 +11,7 @@ use vip_store::any::Any;
 use vip_store::consul::probe::Verdict;
 
 use super::store::{self, AdminClient};
-use crate::config::{Config, Group, WarningKind};
+use crate::config::{Config, Group, WarningKind, local_file};
 
 /// The timeout of one permission test, and of all of them.
 const TIMEOUT: Duration = Duration::from_secs(3);
@@ -54,7 +54,9 @@ fn missing_interfaces(old: &Config, new: &Config) -> Vec<String> {
     let vips = old.groups.iter().flat_map(|group| &group.vips);
     let known = BTreeSet::from_iter(vips.map(|vip| vip.interface.as_str()));
     let with_entries = new.groups.iter().filter(|group| group.entry.is_some());
-    let files = BTreeSet::from_iter(with_entries.map(|group| group.file.as_path()));
+    let files = BTreeSet::from_iter(
+        with_entries.flat_map(|group| [group.file.clone(), local_file(&group.file)]),
+    );
     let missing = new.warnings.iter().filter(|warning| {
         warning.kind == WarningKind::NoInterfaceYet
             && (!new.has_many_groups()
@@ -150,6 +152,30 @@ mod tests {
         assert_eq!(refusals("names: {ip: 10.0.0.2, trigger-key: v/names}"), 1);
         assert_eq!(refusals("names: {ip: 10.0.0.2, trigger-key: v/dns}"), 0);
         assert_eq!(refusals("names: {ip: 10.0.0.3, trigger-key: v/names}"), 0);
+    }
+
+    #[test]
+    fn missing_interface_in_local_file_is_refused() {
+        let with_local = |local: &'static str| {
+            let read = |path: &std::path::Path| {
+                Ok(Vec::from(match path.to_str() {
+                    Some("/v/vip.yml") => {
+                        "{trigger-key: v/top, ip: 10.0.0.1, interface: eth0, vip-elector: \
+                         {manage-vip: true, machine-file: machine.yml, groups: {dns: {ip: 10.0.0.2}}}}"
+                    }
+                    Some("/v/machine.yml") => "dcs-type: consul",
+                    Some("/v/local/vip.yml") => local,
+                    _ => return Err(std::io::ErrorKind::NotFound.into()),
+                }))
+            };
+            let sources = Sources {
+                interface_exists: &|name| name == "eth0",
+                ..Sources::of_files(&read)
+            };
+            load(&Flags::for_file("/v/vip.yml"), &sources).unwrap()
+        };
+        let (old, new) = (with_local("interface: eth0"), with_local("interface: eth9"));
+        assert_eq!(missing_interfaces(&old, &new).len(), 1);
     }
 
     #[test]

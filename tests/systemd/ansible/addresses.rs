@@ -187,6 +187,13 @@ pub(super) fn entries(hosts: &mut Hosts) -> Outcome {
     assert!(tenures(&addresses, 203)?[0].from < ended + Duration::from_secs(5));
     assert!(is_steady(&addresses, 201)?);
 
+    // A renamed entry gets another key. No host may keep a file that its daemon has refused.
+    let rename = format!("sed -i s/dns:/names:/ addresses/api.yml\n! {PLAY} --start-at-task Join");
+    let printed = workstation(hosts, &rename)?;
+    assert!(printed.contains("would change from the group"), "{printed}");
+    hosts.everywhere("! grep names: /etc/vip-elector/api.yml")?;
+    is_ready(hosts)?;
+
     let remove = "rm addresses/api.yml";
     play(
         hosts,
