@@ -56,7 +56,16 @@ impl Service {
 
     /// Reads the options of [`Reader::entry`].
     pub(super) fn of_entry(reader: &mut Reader<'_>) -> Self {
-        let reclaim_after = reader.get(&RECLAIM_AFTER);
+        let found = reader.option(&RECLAIM_AFTER);
+        // Print an explicit `never` too, or the top level's value would seem to apply.
+        let is_own = !reader.uses_top_level(RECLAIM_AFTER.name);
+        let shown = found
+            .as_ref()
+            .filter(|found| is_own || found.value.is_some());
+        reader.lines.add_with(RECLAIM_AFTER.name, shown, |time| {
+            RECLAIM_AFTER.show(time).unwrap_or("never".to_owned())
+        });
+        let reclaim_after = found.and_then(|found| found.value);
         Self::resolve(reader, reclaim_after)
     }
 }

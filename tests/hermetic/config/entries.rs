@@ -93,6 +93,8 @@ fn entry_overrides_inherited_options_and_flags() {
         dns(&with_option("reclaim-after: never")).reclaim_after,
         None
     );
+    let described = with_option("reclaim-after: never").good().describe();
+    assert!(described.contains("  reclaim-after: never "), "{described}");
     let config = with_option("preempt: false").good();
     assert_eq!(config.groups[1].preempt_after, None);
     assert!(config.warnings.is_empty(), "{}", config.describe());
