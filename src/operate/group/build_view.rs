@@ -467,7 +467,7 @@ fn why_unfit(
             "not a standby, and has reported no reason; run `vip-elector status` on that host"
         }
         (_, _, Some(true)) => {
-            "no session, and has reported no reason; check that this group's daemon is running there"
+            "no session, and has reported no reason; check that its daemon is running, and has loaded a file with this group"
         }
         (_, _, None) if check_id.is_some() => {
             "stopped, or failing its health check; run `vip-elector status` on that host to see which"

@@ -140,7 +140,9 @@ pub(super) fn lacking(facts: &VerdictFacts<'_>) -> Option<Reason> {
                 ),
                 None => "install this group's config file and enable its service".to_owned(),
             };
-            let remedy = format!("{install} on {on}, or join with a file that includes this VIP");
+            let remedy = format!(
+                "copy the file with this VIP to {on}, and run `sudo vip-elector reload` there; if the VIP has a file of its own, {install} on {on}"
+            );
             (on, remedy)
         }
         _ => return None,

@@ -94,6 +94,7 @@ fn status_during_initial_setup_lists_the_machines_that_still_need_installing() {
     for (lacking, step) in [
         (&["b", "c"][..], "enable its service on b and c"),
         (&["c"], "enable its service on c"),
+        (&["c"], "to c, and run `sudo vip-elector reload` there"),
     ] {
         let site = without(lacking);
         let verdict = site.verdict_on(&PRIVATE_ETCD, site.servers.clone().into());
