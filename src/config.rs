@@ -445,6 +445,13 @@ impl Config {
         all.filter(|check| seen.insert(*check)).collect()
     }
 
+    /// Returns the name of the only group that is not an entry of `groups`, if there is exactly one.
+    pub(crate) fn top_level_group(&self) -> Option<String> {
+        let mut groups = self.groups.iter().filter(|group| group.entry.is_none());
+        let first = groups.next()?;
+        groups.next().is_none().then(|| first.name().to_owned())
+    }
+
     /// Returns whether any group has a hook.
     pub(crate) fn has_hooks(&self) -> bool {
         self.groups.iter().any(|group| group.hooks.has_any())

@@ -68,6 +68,7 @@ fn board() -> StatusRegistry {
     let group = |name: &str| {
         let about = About {
             group: name.to_owned(),
+            is_witness: false,
             value: "web1".to_owned(),
             priority: 0,
             lease_params: LeaseParams::companion(Duration::from_secs(1), Duration::from_secs(10)),

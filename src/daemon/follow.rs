@@ -324,6 +324,7 @@ fn crashed() -> Error {
 fn first_snapshot(group: &Group, follow: &Follow) -> Snapshot {
     let about = About {
         group: group.name().to_owned(),
+        is_witness: false,
         value: match follow.params.source {
             vip_core::follow::Source::Key => group.trigger_value.clone(),
             vip_core::follow::Source::Patroni => nix::unistd::gethostname()

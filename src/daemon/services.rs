@@ -80,7 +80,8 @@ impl Services {
             SystemTime::now(),
             active.derive(|config| config.metrics),
             snapshots.subscribe(),
-        );
+        )
+        .with_top_level_group(active.derive(Config::top_level_group));
         registry.update_checks(|checks| checks.machine = own::machine());
         let (mut tasks, presence) = (JoinSet::new(), presence());
         if let Some(presence) = &presence {

@@ -303,6 +303,7 @@ pub(super) fn about(common: &ProcessContext, plan: &GroupPlan) -> About {
     let group = &plan.configured;
     About {
         group: group.name().to_owned(),
+        is_witness: group.is_witness,
         value: group.trigger_value.clone(),
         priority: group.priority,
         lease_params: plan.lease_params,

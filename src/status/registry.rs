@@ -27,6 +27,8 @@ pub struct StatusRegistry {
     groups: watch::Receiver<GroupSnapshots>,
     /// The last reload, if it was refused. `None` if this daemon does not support reloads.
     refused_reload: Option<watch::Receiver<Option<RefusedReload>>>,
+    /// The name of the only group that is not an entry of `groups`, if there is exactly one.
+    top_level_group: watch::Receiver<Option<String>>,
     host_reasons: HostReasons,
     pub(crate) checks: watch::Sender<Arc<Checks>>,
     last_summary: Arc<Mutex<LastSummary>>,
@@ -71,6 +73,7 @@ impl StatusRegistry {
             metrics,
             groups,
             refused_reload: None,
+            top_level_group: watch::channel(None).1,
             host_reasons: HostReasons::default(),
             checks: watch::Sender::default(),
             last_summary: Arc::default(),
@@ -83,6 +86,18 @@ impl StatusRegistry {
             refused_reload: Some(refused),
             ..self
         }
+    }
+
+    /// Makes [`Self::top_level_group`] return the name that is published on `name`.
+    pub(crate) fn with_top_level_group(self, name: watch::Receiver<Option<String>>) -> Self {
+        Self {
+            top_level_group: name,
+            ..self
+        }
+    }
+
+    pub(super) fn top_level_group(&self) -> Option<String> {
+        self.top_level_group.borrow().clone()
     }
 
     /// Records the list of the store's servers, or the error from reading it.

@@ -79,7 +79,12 @@ fn ready(view: &View, _: Timestamp) -> Response {
     if view.groups.is_empty() {
         return Response::text(Status::Unavailable, "this daemon has no group yet\n");
     }
-    of_each(view, readiness)
+    // A group that is turned off on this host does not make the host unready for its other groups.
+    let may_lead_any = view.groups.iter().any(|group| !group.about.is_witness);
+    of_each(view, |group| match group.about.is_witness && may_lead_any {
+        true => Ok("turned off on this host".to_owned()),
+        false => readiness(group),
+    })
 }
 
 /// Serves `/leader` with a status code and an empty body. Clients read only the code, and the body

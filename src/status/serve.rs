@@ -164,7 +164,12 @@ pub fn respond(registry: &StatusRegistry, request: &Request) -> Response {
         let (list, group) = (request.list.as_deref(), request.group.as_deref());
         return Response::json(&registry.overview(SystemTime::now(), list, group));
     }
-    let view = registry.view(routes::group_of(request));
+    // Without a name, `/leader` refers to the top-level group, so that adding an entry to the file
+    // does not break the clients that poll it.
+    let top_level = registry
+        .top_level_group()
+        .filter(|_| request.path == "/leader");
+    let view = registry.view(routes::group_of(request).or(top_level.as_deref()));
     routes::answer(view, clock::now(), request)
 }
 

@@ -49,6 +49,8 @@ use crate::status::{Role, Transition};
 pub struct About {
     /// The group's name, which is its trigger key in the store.
     pub group: String,
+    /// Whether this host only supports the group's leader, and never leads.
+    pub is_witness: bool,
     /// This host's name in the group (its trigger value).
     pub value: String,
     /// This host's priority; higher is better.

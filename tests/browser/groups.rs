@@ -41,6 +41,7 @@ impl SnapshotBuilder {
         let (lock_delay, ttl) = (Duration::from_secs(5), Duration::from_secs(10));
         let about = About {
             group: group.to_owned(),
+            is_witness: false,
             value: "web1".to_owned(),
             priority: 0,
             lease_params: LeaseParams::managed(lock_delay, ttl),

@@ -153,6 +153,7 @@ fn not_begun(value: &str, terms: LeaseParams) -> Snapshot {
     let clock = PausedClock::new();
     let about = About {
         group: "key".into(),
+        is_witness: false,
         value: value.into(),
         priority: 0,
         lease_params: terms,

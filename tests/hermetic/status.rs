@@ -52,6 +52,7 @@ fn group(key: &str, managed: bool) -> Snapshot {
     let (ttl, lock_delay) = (Duration::from_secs(10), Duration::from_secs(3));
     let about = About {
         group: key.into(),
+        is_witness: false,
         value: "web1".into(),
         priority: 7,
         lease_params: match managed {

@@ -147,6 +147,7 @@ fn full_notify_socket_does_not_block_sender() {
 fn group(name: &str) -> (watch::Sender<Snapshot>, watch::Receiver<Snapshot>) {
     let about = About {
         group: name.to_owned(),
+        is_witness: false,
         value: "host1".to_owned(),
         priority: 0,
         lease_params: LeaseParams::companion(Duration::from_secs(1), Duration::from_secs(10)),

@@ -240,6 +240,7 @@ fn role_transition_determines_which_hook_runs_next() {
 fn snapshot() -> Snapshot {
     let about = crate::status::snapshot::About {
         group: "key".to_owned(),
+        is_witness: false,
         value: OWN.to_owned(),
         priority: 0,
         lease_params: LeaseParams::companion(Duration::from_secs(1), Duration::from_secs(10)),

@@ -25,8 +25,8 @@ const GROUP_GAUGES: [GroupGauge; 10] = [
     ),
     (
         "vip_elector_groups_not_ready",
-        "Groups in which this host is neither the leader nor a standby.",
-        |group, _| !is_ready(group),
+        "Groups in which this host is neither the leader, a standby nor a witness.",
+        |group, _| !is_ready(group) && !group.about.is_witness,
     ),
     (
         "vip_elector_groups_unhealthy",

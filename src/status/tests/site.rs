@@ -151,6 +151,7 @@ impl Daemon {
     fn new(host: &str) -> Self {
         let about = About {
             group: "k".to_owned(),
+            is_witness: false,
             value: host.to_owned(),
             priority: 0,
             lease_params: LeaseParams::managed(Duration::from_secs(3), Duration::from_secs(10)),

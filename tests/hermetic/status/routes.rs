@@ -31,6 +31,18 @@ fn leader_endpoint_returns_200_only_while_lease_is_valid() {
 }
 
 #[test]
+fn group_that_is_turned_off_on_this_host_fails_only_its_own_readyz() {
+    let mut off = group("off", true);
+    off.about.is_witness = true;
+    let both = view(vec![leader("on"), off.clone()]);
+    let ready = respond_to(&both, NOW, "/readyz");
+    assert_eq!(ready.status, Status::Ok);
+    assert_eq!(ready.body, "on: leader\noff: turned off on this host\n");
+    assert_eq!(code(&both, NOW, "/readyz?group=off"), "503");
+    assert_eq!(code(&view(vec![off]), NOW, "/readyz"), "503");
+}
+
+#[test]
 fn readyz_requires_candidacy_and_livez_requires_running_loop() {
     let mut candidate = leader("a");
     then(&mut candidate, |status| {

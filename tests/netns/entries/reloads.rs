@@ -54,6 +54,11 @@ fn edited(store: Store) -> Result<(), String> {
         let start = Instant::now();
         reload_all(cluster, &SharedFile::new(2))?;
         leader(cluster, 2)?;
+        for host in cluster.hosts() {
+            let answer = crate::answers::get_from_socket(host, Group::entry(1).key(), "/leader")?;
+            let leads = host.name() == leader(cluster, 1)?;
+            assert_eq!(answer.code, if leads { 200 } else { 503 });
+        }
 
         // Group 2 gets the check of a group that does not exist.
         let (old_check, new_check) = (Group::entry(2), Group::entry(9));
