@@ -32,6 +32,7 @@ mod probes;
 mod report;
 mod roles;
 mod status_notes;
+mod step_down;
 mod store_state;
 #[cfg(test)]
 mod tests;

@@ -7,7 +7,7 @@
 use super::MachineContext;
 use crate::election::candidate::Candidate;
 use crate::election::lease::LeaseParams;
-use crate::election::machine::probes::first_leader::conflict_reason;
+use crate::election::machine::step_down::{Ability, StepDown};
 use crate::election::machine::voters::support::ListBasis;
 use crate::election::machine::voters::tenure::Tenure;
 use crate::election::session::SessionId;
@@ -134,14 +134,8 @@ impl MachineContext {
         sessionless.is_vouched = !self.voter_support.misses_voter(now, &self.params, address);
         if !sessionless.tenure.lease().is_live(now) {
             self.end_sessionless_tenure(now, StepDownReason::LeaseExpired);
-        } else if let Some(conflicting_host) = self.first_leader.conflicting_host() {
-            self.end_sessionless_tenure(now, conflict_reason(conflicting_host));
-        } else if self.departure.is_stopping() {
-            self.end_sessionless_tenure(now, StepDownReason::Stopping);
-        } else if let Some(blocker) = self.blocker().cloned() {
-            self.end_sessionless_tenure(now, StepDownReason::Blocked(blocker));
-        } else if let Some(reason) = self.health.illness(&self.params.lease_params) {
-            self.end_sessionless_tenure(now, reason);
+        } else if let Some(step_down) = StepDown::decide(self, now, Ability::GiveUpVip) {
+            self.end_sessionless_tenure(now, step_down.reason);
         }
     }
 }

@@ -17,6 +17,7 @@ use crate::election::lease::Lease;
 use crate::election::lock::{LockRead, LockState};
 use crate::election::machine::attempt::{Attempt, Series};
 
+use crate::election::machine::voters::support::ListBasis;
 use crate::election::machine::voters::tenure::Tenure;
 use crate::election::machine::{CALL_TIMEOUT, DeadlineReason, MachineContext};
 use crate::election::rules::Rule;
@@ -121,6 +122,23 @@ impl Leading {
     }
 
     pub(crate) fn send(&mut self, core: &mut MachineContext, now: Timestamp, own: &SessionId) {
+        let basis = self.choose_lease_params(core, now, own);
+        self.hurry_confirmation(core, now);
+        self.send_confirmation(core, now, own);
+        self.rely_on_voters(core, now, own, &basis);
+        self.moves.send(core, now, own);
+        self.drop_request(core, now, own);
+        self.send_repairs(core, now, own);
+    }
+
+    /// Switches between the short and the long lease. Returns the facts that the choice was based
+    /// on, which the voter list must be based on too.
+    fn choose_lease_params(
+        &mut self,
+        core: &mut MachineContext,
+        now: Timestamp,
+        own: &SessionId,
+    ) -> ListBasis {
         let request = self.new_request(core);
         let warning = request.and_then(|request| request.is_warning().then_some(request.index));
         core.voter_support
@@ -132,9 +150,11 @@ impl Leading {
             self.relaxed = false;
             self.confirm.hurry(now);
         }
-        let lease_params = *self.tenure.lease().params();
-        let often = lease_params.confirm_interval() * core.params.pacing.confirm_timeout_intervals;
-        let by_read = lease_params.keeps(Rule::ConfirmByConsistentRead);
+        basis
+    }
+
+    /// Makes the next confirmation of the lock due now, if there is a reason not to wait for it.
+    fn hurry_confirmation(&mut self, core: &mut MachineContext, now: Timestamp) {
         let (at, _) = self.confirm.deadline(DeadlineReason::Confirm);
         if self.shared_confirm_time(core, at) <= now {
             self.confirm.hurry(now);
@@ -152,6 +172,12 @@ impl Leading {
             self.relaxed = false;
             self.confirm.hurry(now);
         }
+    }
+
+    /// Asks the store to confirm the lock, if that is due.
+    fn send_confirmation(&mut self, core: &mut MachineContext, now: Timestamp, own: &SessionId) {
+        let lease_params = *self.tenure.lease().params();
+        let often = lease_params.confirm_interval() * core.params.pacing.confirm_timeout_intervals;
         // While the peers' replies extend the lease, reads of the lock are not urgent. So if the
         // store is slow, do not send it extra reads while earlier ones are outstanding.
         let is_slow =
@@ -163,11 +189,11 @@ impl Leading {
         // Choose the timeout for the read of the lock. A lease counts from the request, so a slow
         // response is normally useless. But allow more time while peers extend the lease. They may
         // do so for only a limited time after the last successful read, so even a slow read helps.
-        let counts = match vouched_at {
+        let counts = match core.vouched_at() {
             Some(_) => CALL_TIMEOUT,
             None => core.vip.longest_answer(&lease_params),
         };
-        let confirm = || match by_read {
+        let confirm = || match lease_params.keeps(Rule::ConfirmByConsistentRead) {
             true => Call::Read,
             false => Call::RenewSession(own.clone()),
         };
@@ -179,7 +205,18 @@ impl Leading {
             // is alive, so keep its liveness check passing.
             core.liveness.record_sign_of_life();
         }
-        let is_late = now >= self.tenure.confirmed_at() + lease_params.confirm_interval() * 2;
+    }
+
+    /// Adapts the heartbeats to a late confirmation, and keeps the voter list up to date.
+    fn rely_on_voters(
+        &self,
+        core: &mut MachineContext,
+        now: Timestamp,
+        own: &SessionId,
+        basis: &ListBasis,
+    ) {
+        let interval = self.tenure.lease().params().confirm_interval();
+        let is_late = now >= self.tenure.confirmed_at() + interval * 2;
         core.heartbeats
             .rely_on_voters(now, is_late, &core.params.pacing);
         // Write no new voter list while the lock's key is being repaired. The repair overwrites the
@@ -187,10 +224,12 @@ impl Leading {
         if self.restore.is_none() && !self.is_confirmation_old(now) {
             let (rng, outbox) = (&mut core.rng, &mut core.outbox);
             core.voter_support
-                .write_list(now, own, &core.params, &basis, rng, outbox);
+                .write_list(now, own, &core.params, basis, rng, outbox);
         }
-        self.moves.send(core, now, own);
-        self.drop_request(core, now, own);
+    }
+
+    /// Deletes a rejected switchover request, and rewrites a damaged trigger key.
+    fn send_repairs(&mut self, core: &mut MachineContext, now: Timestamp, own: &SessionId) {
         if let Some((index, Some(attempt))) = &mut self.dropping {
             let index = *index;
             attempt.send_if_due(&mut core.outbox, now, CALL_TIMEOUT, || {

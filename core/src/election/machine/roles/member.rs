@@ -9,13 +9,13 @@ use alloc::vec::Vec;
 use super::group_watch::GroupWatch;
 use super::leading::Leading;
 use super::member_entry::MemberEntry;
-use super::planned_move::HandoverPlan;
 use super::resigning::Resigning;
 use super::session::Session;
 use super::standby::Standby;
 use super::watch::{Hint, Watches};
 use crate::election::call::{Answer, Failure, OpId};
 use crate::election::machine::probes::first_leader::conflict_reason;
+use crate::election::machine::step_down::{HandoverPlan, StepDown};
 use crate::election::machine::voters::tenure::Tenure;
 use crate::election::machine::{DeadlineReason, MachineContext, State};
 use crate::election::session::SessionId;
@@ -218,24 +218,19 @@ impl Member {
                 self.position = Position::Standby(Standby::lapsed(core, now, leading.late));
                 return self.next_state(core, now, session);
             }
-            Position::Leading(leading) if core.departure.is_stopping() => {
-                core.departure
-                    .take_permit(&core.params.pacing, leading.is_confirmation_old(now))?;
-                (StepDownReason::Stopping, HandoverPlan::default())
-            }
             Position::Leading(leading) => {
-                let cleared = leading.moves.take_cleared();
-                let (reason, plan) =
-                    cleared.or_else(|| leading.resigns_now(core, now, &session.id))?;
+                let StepDown { reason, plan } = leading.resigns_now(core, now, &session.id)?;
                 if let StepDownReason::Blocked(blocker) = &reason {
                     core.flaps
                         .record_flap(now, leading.tenure.since(), blocker.clone());
                 }
-                // Let other hosts acquire the lock first. A drained or unhealthy host needs no such
-                // delay: by the time it is fit again, the other hosts have had their chance.
+                // Let other hosts acquire the lock first. A stopping, drained or unhealthy host
+                // needs no such delay: by the time it is fit again, they have had their chance.
                 if !matches!(
                     reason,
-                    StepDownReason::Drained | StepDownReason::Unhealthy(_)
+                    StepDownReason::Stopping
+                        | StepDownReason::Drained
+                        | StepDownReason::Unhealthy(_)
                 ) {
                     core.flaps.delay_next_acquire(now, &mut core.rng);
                 }

@@ -7,12 +7,12 @@
 //! resigns only after the VIP is gone. Resigning first could not be cancelled, because a session
 //! that has begun to resign must never lead again.
 
-use alloc::string::String;
 use core::time::Duration;
 
 use super::vacating::Vacating;
 use crate::election::call::{Answer, Failure, OpId};
 use crate::election::machine::host::flap_damping::{FIRST_HOLD_DOWN, MAX_HOLD_DOWN};
+use crate::election::machine::step_down::StepDown;
 use crate::election::machine::{DeadlineReason, MachineContext};
 use crate::election::session::SessionId;
 use crate::election::status::StepDownReason;
@@ -25,29 +25,6 @@ const WRITE_RETRY_DELAY: Duration = Duration::from_secs(1);
 /// The delay before a refused drain is tried again, if the host is still drained. The delay does
 /// not grow, so a `drain` command that starts in the meantime sees an attempt before it times out.
 const DRAIN_RETRY_DELAY: Duration = Duration::from_secs(10);
-
-/// A leader's plan for giving up the lock: which host should get it, and whether an operator asked
-/// for the move.
-#[derive(Debug, Default)]
-pub(crate) struct HandoverPlan {
-    /// The trigger value of the next leader, if it must be a certain host.
-    pub(crate) to: Option<String>,
-    /// Whether the handover follows an operator's switchover request.
-    pub(crate) requested: bool,
-    /// Whether the leader has already waited for vip-manager to remove the VIP, and has not refused
-    /// the move.
-    pub(crate) has_vacated: bool,
-}
-
-impl HandoverPlan {
-    /// Returns the plan to give the lock to the host with this trigger value.
-    pub(crate) fn to(value: &str) -> Self {
-        Self {
-            to: Some(value.into()),
-            ..Self::default()
-        }
-    }
-}
 
 /// A leader's state for planned handovers (switchovers, drains and preemptions) alongside
 /// vip-manager. Each such handover first waits until vip-manager has removed the VIP from this
@@ -64,8 +41,7 @@ pub(crate) struct PlannedMoves {
 /// A move that waits for vip-manager to remove the VIP.
 #[derive(Debug)]
 struct PendingMove {
-    step_down_reason: StepDownReason,
-    plan: HandoverPlan,
+    step_down: StepDown,
     vacating: Vacating,
 }
 
@@ -80,16 +56,9 @@ impl PlannedMoves {
 
     /// Starts a planned handover, which first waits for vip-manager to remove the VIP from this
     /// host. `led_since` is when this host became leader.
-    pub(crate) fn begin(
-        &mut self,
-        now: Timestamp,
-        led_since: Timestamp,
-        step_down_reason: StepDownReason,
-        plan: HandoverPlan,
-    ) {
+    pub(crate) fn begin(&mut self, now: Timestamp, led_since: Timestamp, step_down: StepDown) {
         self.pending = Some(PendingMove {
-            step_down_reason,
-            plan,
+            step_down,
             vacating: Vacating::new(now, led_since),
         });
     }
@@ -99,9 +68,11 @@ impl PlannedMoves {
     ///
     /// The wait succeeds when the VIP is gone. It also succeeds at its timeout, unless the VIP was
     /// seen where it would conflict with the next leader's copy.
-    pub(crate) fn take_cleared(&mut self) -> Option<(StepDownReason, HandoverPlan)> {
-        let cleared = self.pending.take_if(|pending| pending.plan.has_vacated)?;
-        Some((cleared.step_down_reason, cleared.plan))
+    pub(crate) fn take_cleared(&mut self) -> Option<StepDown> {
+        let cleared = self
+            .pending
+            .take_if(|pending| pending.step_down.plan.has_vacated)?;
+        Some(cleared.step_down)
     }
 
     /// Returns whether the leader is pausing before another attempt to hand over for a drain. The
@@ -171,7 +142,7 @@ impl PlannedMoves {
             return None;
         }
         if !is_seen {
-            pending.plan.has_vacated = true;
+            pending.step_down.plan.has_vacated = true;
             return None;
         }
         let pause = self
@@ -179,6 +150,6 @@ impl PlannedMoves {
             .map_or(FIRST_HOLD_DOWN, |(_, pause)| (pause * 2).min(MAX_HOLD_DOWN));
         self.preemption_pause = Some((now, pause));
         self.drain_retry_at = core.is_drained().then(|| now + DRAIN_RETRY_DELAY);
-        self.pending.take().map(|refused| refused.step_down_reason)
+        self.pending.take().map(|refused| refused.step_down.reason)
     }
 }

@@ -1,16 +1,13 @@
-//! Pure: why and when a leader steps down although it still holds the lock.
+//! Pure: when a leader that holds the lock acts on a [`StepDown`].
 
 use core::time::Duration;
 
 use super::{Leading, MAX_VIEW_AGE};
 use crate::election::candidate::Candidate;
-use crate::election::health::Health;
 use crate::election::machine::MachineContext;
 use crate::election::machine::attempt::Attempt;
-use crate::election::machine::roles::planned_move::HandoverPlan;
-use crate::election::machine::times::RECOVERY;
+use crate::election::machine::step_down::{Ability, LockHolder, StepDown};
 use crate::election::session::SessionId;
-use crate::election::status::StepDownReason;
 use crate::election::time::Timestamp;
 
 impl Leading {
@@ -24,10 +21,19 @@ impl Leading {
         core: &mut MachineContext,
         now: Timestamp,
         own: &SessionId,
-    ) -> Option<(StepDownReason, HandoverPlan)> {
+    ) -> Option<StepDown> {
+        if !core.departure.is_stopping()
+            && let Some(cleared) = self.moves.take_cleared()
+        {
+            return Some(cleared);
+        }
         self.moves.update_drain_pause(core, now);
-        let (step_down, plan) = self.reason_to_resign(core, now, own)?;
-        let may_refuse = core.may_refuse(&step_down);
+        let ability = match self.stands_on_voters(now) {
+            true => Ability::GiveUpVip,
+            false => Ability::HandOver(self.as_lock_holder(core, now, own)),
+        };
+        let step_down = StepDown::decide(core, now, ability)?;
+        let may_refuse = core.may_refuse(&step_down.reason);
         // A handover is cancelled if vip-manager does not remove the VIP, and a drained leader then
         // pauses before it tries again. Skip that pause for a new switchover request, because an
         // operator is waiting for the outcome.
@@ -38,10 +44,10 @@ impl Leading {
         core.departure
             .take_permit(&core.params.pacing, self.is_confirmation_old(now))?;
         if !may_refuse {
-            return Some((step_down, plan));
+            return Some(step_down);
         }
         self.restore = None;
-        self.moves.begin(now, self.tenure.since(), step_down, plan);
+        self.moves.begin(now, self.tenure.since(), step_down);
         None
     }
 
@@ -65,58 +71,20 @@ impl Leading {
         }
     }
 
-    /// Returns why this host should give up the lock, and to whom, if there is a reason.
-    fn reason_to_resign(
+    fn as_lock_holder<'a>(
         &self,
-        core: &mut MachineContext,
+        core: &'a MachineContext,
         now: Timestamp,
-        own: &SessionId,
-    ) -> Option<(StepDownReason, HandoverPlan)> {
-        let to_any_host = |step_down| Some((step_down, HandoverPlan::default()));
-        if let Some(blocker) = core.blocker() {
-            return to_any_host(StepDownReason::Blocked(blocker.clone()));
-        }
-        if self.stands_on_voters(now) {
-            // The store is unreachable, so the lock cannot be handed over. Step down only if the
-            // health check has failed.
-            return to_any_host(core.health.illness(&core.params.lease_params)?);
-        }
-        if let Health::Bad(reason) = core.fitness() {
-            return to_any_host(match core.is_drained() {
-                true => StepDownReason::Drained,
-                false => StepDownReason::Unhealthy(reason),
-            });
-        }
-        if core.should_step_down()
-            && self.tenure.confirmed_at() >= self.confirmed_since + RECOVERY
-            && !self.is_confirmation_old(now)
-            && core.eligible(own, None).next().is_some()
-        {
-            let reason = "the health check has had no passing result for too long".into();
-            return to_any_host(StepDownReason::Unhealthy(reason));
-        }
-        if let Some(request) = self.new_request(core)
-            && let Some(successor) = core.lasting_successor(own, request.to.as_deref())
-        {
-            let mut plan = HandoverPlan::to(&successor.value);
-            plan.requested = true;
-            return Some((StepDownReason::Switchover(successor.value), plan));
-        }
-        if let Some(to) = core.reached_elsewhere(now, own) {
-            let plan = HandoverPlan::to(&to);
-            return Some((StepDownReason::Unanswered(to), plan));
-        }
+        own: &'a SessionId,
+    ) -> LockHolder<'a> {
         let due = self.challengers(core, own).filter(|(_, at)| *at <= now);
-        let best = core.best_of(due.map(|(candidate, _)| candidate))?;
-        let plan = HandoverPlan::to(&best.value);
-        if core.restores_vip_from(best).is_some_and(|at| at <= now) {
-            return Some((StepDownReason::VipManagerStopped, plan));
+        let confirmed = (self.confirmed_since, self.tenure.confirmed_at());
+        LockHolder {
+            session: own,
+            request: self.new_request(core),
+            challenger: core.best_of(due.map(|(candidate, _)| candidate)),
+            confirmed: (!self.is_confirmation_old(now)).then_some(confirmed),
         }
-        if let Health::Failing { reason, .. } = core.health.checks() {
-            return (!self.is_confirmation_old(now))
-                .then(|| (StepDownReason::Unhealthy(reason.clone()), plan));
-        }
-        Some((StepDownReason::Preempted(best.value.clone()), plan))
     }
 
     /// Returns the candidates that should replace this leader, because they are healthier, have a
