@@ -17,6 +17,7 @@ pub mod lock;
 pub mod machine;
 pub mod moves;
 pub mod pacing;
+pub mod pause;
 pub mod peer;
 pub mod rules;
 pub mod session;

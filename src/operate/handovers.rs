@@ -341,6 +341,7 @@ mod tests {
             versions: Vec::new(),
             reports: Vec::new(),
             vip_keys: Default::default(),
+            pause: Default::default(),
             known: Vec::new(),
             members: Vec::new(),
             vips: Default::default(),

@@ -137,6 +137,7 @@ fn usual() -> GroupData {
             versions: Vec::new(),
             reports: Vec::new(),
             vip_keys: Default::default(),
+            pause: Default::default(),
             known: Vec::new(),
             members: Vec::new(),
             vips: Default::default(),

@@ -7,6 +7,7 @@
 //! <trigger key>/history                      the recent changes of leader; see `history.rs`
 //! <trigger key>/hosts/<trigger value>        the host belongs to the group; has the write time
 //! <trigger key>/members/<trigger value>      a host that cannot lead now, as JSON; no session
+//! <trigger key>/pause                        the group is paused; see `entries/pause.rs`
 //! <trigger key>/removed/<IP address>         tombstone: no host may add this VIP; any content
 //! <trigger key>/reports/<trigger value>      the host's input to the failover verdict, as JSON
 //! <trigger key>/switchover                   the trigger value of the host that should lead;
@@ -16,6 +17,8 @@
 //! <trigger key>/voters                       the hosts that extend the leader's lease, as JSON
 //! vip-elector/drain/<trigger value>          the host must not lead in any group
 //! ```
+
+pub mod pause;
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
@@ -32,6 +35,7 @@ use vip_core::election::candidate::{
 use vip_core::election::lease::MAX_LOCK_DELAY;
 use vip_core::election::machine::new_addresses::HELD;
 use vip_core::election::machine::removed::REMOVED;
+use vip_core::election::pause::PauseKeys;
 use vip_core::election::session::SessionId;
 use vip_core::election::voters::{Host, ListNumber, MachineId, UNLISTED_WAIT, Voters, VotersRead};
 
@@ -136,6 +140,11 @@ pub(crate) fn requester_key(trigger_key: &str) -> String {
     format!("{trigger_key}/{SWITCHOVER}-by")
 }
 
+/// Returns the key whose existence pauses a group.
+pub fn pause_key(trigger_key: &str) -> String {
+    format!("{trigger_key}/{PAUSE}")
+}
+
 /// Returns the key whose existence drains a host.
 pub fn drain_key(trigger_key: &str, value: &str) -> String {
     format!("{trigger_key}/{DRAIN}{value}")
@@ -175,6 +184,7 @@ pub(crate) fn describe(candidate: &Candidate, vips: &[IpAddr], since: SystemTime
         machine: candidate.machine.map(|id| id.to_string()),
         addresses: candidate.addresses.map(|id| format!("{:016x}", id.0)),
         vips: named(vips),
+        pause: true,
     })
 }
 
@@ -191,6 +201,7 @@ pub(crate) fn describe_member(contact: Contact, machine: Option<MachineId>) -> V
         peer: contact.address,
         secret: hex(&contact.secret),
         machine: machine.map(|id| id.to_string()),
+        pause: true,
     })
 }
 
@@ -233,6 +244,7 @@ pub fn read(
         versions: Vec::new(),
         reports: Vec::new(),
         vip_keys: VipKeys::default(),
+        pause: PauseKeys::default(),
         known: Vec::new(),
         members: Vec::new(),
         request: None,
@@ -258,6 +270,8 @@ fn add(group: &mut GroupRead, name: &str, entry: Entry) -> Result<(), String> {
     let vip = |text: &str| text.parse::<IpAddr>().map_err(|why| why.to_string());
     if name == SWITCHOVER {
         group.request = Some(request(&entry)?);
+    } else if name == PAUSE {
+        group.pause.current = Some(pause::read(entry));
     } else if name == VOTERS {
         let (read, vips, problem) = voters(&entry);
         group.vips.of_list = named(&vips).into();
@@ -270,6 +284,7 @@ fn add(group: &mut GroupRead, name: &str, entry: Entry) -> Result<(), String> {
         check_capacity(&group.candidates, MAX_CANDIDATES)?;
         let read = candidate(value, session.clone(), &entry)?;
         group.versions.extend(read.version);
+        record_pause_support(group, value, read.respects_pause);
         if !read.vips.is_empty() {
             group.vips.of_candidates.push((session, read.vips.into()));
         }
@@ -278,10 +293,13 @@ fn add(group: &mut GroupRead, name: &str, entry: Entry) -> Result<(), String> {
         check_capacity(&group.witnesses, MAX_CANDIDATES)?;
         let read = candidate(value, session, &entry)?;
         group.versions.extend(read.version);
+        record_pause_support(group, value, read.respects_pause);
         group.witnesses.push(read.candidate);
     } else if let Some(value) = name.strip_prefix(MEMBERS) {
         check_capacity(&group.members, MAX_CANDIDATES)?;
-        group.members.push(member(value, &entry)?);
+        let wire: WireMember = parse(&entry, MAX_ENTRY)?;
+        group.members.push(member(value, entry.index, &wire)?);
+        record_pause_support(group, value, wire.pause);
     } else if let Some(value) = name.strip_prefix(HOSTS) {
         check_capacity(&group.known, MAX_KNOWN)?;
         let (value, index) = (trigger_value(value)?.to_owned(), entry.index);
@@ -308,6 +326,13 @@ fn add(group: &mut GroupRead, name: &str, entry: Entry) -> Result<(), String> {
     Ok(())
 }
 
+fn record_pause_support(group: &mut GroupRead, value: &str, respects_pause: bool) {
+    let hosts = &mut group.pause.ignored_by;
+    if !respects_pause && !hosts.iter().any(|host| host == value) {
+        hosts.push(value.to_owned());
+    }
+}
+
 fn check_capacity<T>(entries: &[T], capacity: usize) -> Result<(), String> {
     match entries.len() < capacity {
         true => Ok(()),
@@ -324,6 +349,7 @@ const CANDIDATES: &str = "candidates/";
 const DRAIN: &str = "drain/";
 const HOSTS: &str = "hosts/";
 const MEMBERS: &str = "members/";
+const PAUSE: &str = "pause";
 const REPORTS: &str = "reports/";
 const SWITCHOVER: &str = "switchover";
 const VOTERS: &str = "voters";
@@ -341,11 +367,10 @@ fn contact(address: SocketAddr, secret: &str) -> Result<Contact, String> {
     Ok(Contact { address, secret })
 }
 
-fn member(value: &str, entry: &Entry) -> Result<Member, String> {
-    let wire: WireMember = parse(entry, MAX_ENTRY)?;
+fn member(value: &str, index: u64, wire: &WireMember) -> Result<Member, String> {
     Ok(Member {
         value: trigger_value(value)?.to_owned(),
-        index: entry.index,
+        index,
         contact: contact(wire.peer, &wire.secret)?,
         machine: wire.machine.as_deref().and_then(machine),
     })
@@ -359,6 +384,7 @@ struct CandidateRead {
     /// The host's session and its vip-elector version, for [`GroupRead::versions`]; `None` if the
     /// entry names no version.
     version: Option<(SessionId, String)>,
+    respects_pause: bool,
 }
 
 fn candidate(value: &str, session: SessionId, entry: &Entry) -> Result<CandidateRead, String> {
@@ -386,6 +412,7 @@ fn candidate(value: &str, session: SessionId, entry: &Entry) -> Result<Candidate
         candidate,
         vips: wire.vips,
         version,
+        respects_pause: wire.pause,
     })
 }
 
@@ -492,6 +519,8 @@ struct WireCandidate<'a> {
     addresses: Option<String>,
     #[serde(skip_serializing_if = "<[_]>::is_empty")]
     vips: &'a [IpAddr],
+    /// Whether the host respects a pause. Version 0.9 does not, and omits this field.
+    pause: bool,
 }
 
 #[derive(Deserialize, Serialize)]
@@ -500,6 +529,9 @@ struct WireMember {
     secret: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     machine: Option<String>,
+    /// Whether the host respects a pause. Version 0.9 does not, and omits this field.
+    #[serde(default)]
+    pause: bool,
 }
 
 /// The JSON format of the voter list: its number, the times that other hosts must wait, and each
@@ -537,6 +569,8 @@ struct WireCandidateRead {
     addresses: Option<String>,
     #[serde(default)]
     vips: Vec<IpAddr>,
+    #[serde(default)]
+    pause: bool,
 }
 
 fn hex(secret: &Secret) -> String {

@@ -92,11 +92,12 @@ pub(crate) struct Texts {
     pub(crate) entry_key: String,
     pub(crate) request_key: String,
     pub(crate) voters_key: String,
-    /// The key of the host that the change affects, if it needs one; otherwise empty.
+    /// Another key that the change affects, if there is one; otherwise empty.
     ///
     /// - In a handover: the successor's key under `candidates/`.
     /// - In a takeover: the old leader's key under `candidates/`.
     /// - When a member is registered or removed: that host's key under `members/`.
+    /// - When the paused leader is recorded: the pause's key.
     pub(crate) other_key: String,
     /// The content to write: an entry, a voter list or the trigger key's value. Empty if the change
     /// needs none.
@@ -179,6 +180,11 @@ impl Texts {
                 format!("delete the entry of member {value}")
             }
             Change::DropSwitchover { .. } => "delete the switchover request".to_owned(),
+            Change::RecordPausedLeader { pause, leader, .. } => {
+                other_key = entries::pause_key(key);
+                content = entries::pause::with_leader(&pause.content, leader);
+                format!("record the paused leader of key '{key}'")
+            }
             Change::DetachSession { session, .. } => {
                 format!("detach key '{key}' from session {session}")
             }

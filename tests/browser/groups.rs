@@ -150,6 +150,7 @@ impl SnapshotBuilder {
             versions: Vec::new(),
             reports: ready.iter().map(report).collect(),
             vip_keys: Default::default(),
+            pause: Default::default(),
             known: Vec::new(),
             members: Vec::new(),
             vips: Default::default(),

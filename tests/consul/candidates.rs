@@ -215,6 +215,7 @@ async fn handover_is_a_single_consul_transaction() {
             versions: vec![(s2.clone(), env!("CARGO_PKG_VERSION").to_owned())],
             reports: Vec::new(),
             vip_keys: Default::default(),
+            pause: Default::default(),
             known: Vec::new(),
             members: Vec::new(),
             vips: Default::default(),

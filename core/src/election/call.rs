@@ -8,6 +8,7 @@ use core::time::Duration;
 use crate::election::candidate::{Demotion, GroupRead};
 use crate::election::cause::Cause;
 use crate::election::lock::{LockRead, LockState};
+use crate::election::pause::{Pause, PausedLeader};
 use crate::election::session::SessionId;
 use crate::election::time::Timestamp;
 use crate::election::voters::{ListNumber, Voters};
@@ -207,6 +208,16 @@ pub enum Change {
         /// The index at which the request was written.
         index: u64,
     },
+    /// Writes the paused leader into the pause's key, and keeps the rest of the key's content.
+    RecordPausedLeader {
+        /// The pause as it was read. The transaction fails if its key has changed since, so it
+        /// never revives a pause that has ended.
+        pause: Pause,
+        /// The new paused leader.
+        leader: PausedLeader,
+        /// If set, the transaction fails unless this session holds the lock.
+        session: Option<SessionId>,
+    },
     /// Ends this group's use of a session that cannot be destroyed, because other groups still use
     /// it. Afterwards, the session does not hold this group's lock, and cannot acquire it.
     ///
@@ -302,6 +313,7 @@ impl fmt::Display for Change {
             Self::RegisterMember => "registering as a member",
             Self::UnregisterMember { .. } => "deleting a member's entry",
             Self::DropSwitchover { .. } => "deleting the switchover request",
+            Self::RecordPausedLeader { .. } => "recording the paused leader",
             Self::DetachSession { .. } => "detaching the group from the shared session",
             Self::SetVoters { .. } => "writing the voter list",
             Self::Free { .. } => "freeing the lock for other hosts",

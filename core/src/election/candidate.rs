@@ -10,6 +10,7 @@ use core::fmt;
 use core::net::{IpAddr, SocketAddr};
 use core::time::Duration;
 
+use crate::election::pause::PauseKeys;
 use crate::election::session::SessionId;
 use crate::election::voters::{MachineId, VotersRead};
 
@@ -178,6 +179,8 @@ pub struct GroupRead {
     pub reports: Vec<(String, Arc<[u8]>)>,
     /// Which VIPs the group serves, and which ones an operator has removed.
     pub vip_keys: VipKeys,
+    /// Whether an operator has paused the group, and which hosts would ignore a pause.
+    pub pause: PauseKeys,
 }
 
 impl GroupRead {

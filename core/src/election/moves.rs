@@ -54,6 +54,8 @@ pub struct Standing {
     /// the VIP. Each attempt briefly removes the leader's name from the key that vip-manager
     /// watches, so retries use a backoff.
     pub leader_may_refuse: bool,
+    /// Whether an operator has paused the group, which rules out automatic switchovers.
+    pub is_paused: bool,
 }
 
 impl Standing {
@@ -72,6 +74,7 @@ impl Standing {
             leads,
             address_answers: status.address_answers,
             came_unanswered: status.came_unanswered,
+            is_paused: status.pause.is_some(),
             is_in_doubt: status.mismatch.is_some()
                 // Request no switchover while the store is unreachable, because the lock's key may
                 // have been deleted meanwhile. Without that key, a host must probe the VIP for a

@@ -247,4 +247,22 @@ pub enum Rule {
     /// A leader whose vip-manager is stopped hands over once the VIP has been absent for a while.
     /// Without this rule, it keeps the lock.
     LeaderWithoutVipHandsOver,
+    /// While a group is paused, no other host takes the lock from the paused leader, even if that
+    /// leader is gone. Without this rule, standbys ignore the pause.
+    PauseReservesLock,
+    /// While a group is paused, its leader does not step down for its health or for a better host.
+    /// Without this rule, it does.
+    PausedLeaderStays,
+    /// A paused leader that has lost the lock takes it again, even if its health check fails.
+    /// Without this rule, the VIP stays down until the check passes.
+    PausedLeaderReturns,
+    /// While a group is paused, its leader hands over only for a switchover or a drain. Without
+    /// this rule, it also does so when it stops, or cannot hold the VIP.
+    PausePreventsHandover,
+    /// Each leader of a paused group records its name in the pause's key. Without this rule, only
+    /// the first one does, and gets the VIP back from its successor if the lock is deleted.
+    PauseFollowsLeader,
+    /// A restarted leader of a paused group reads the pause before it acts on a failed health
+    /// check. Without this rule, it steps down if the check's result comes first.
+    PauseIsReadFirst,
 }

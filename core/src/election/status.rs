@@ -57,6 +57,8 @@ pub struct Status {
     pub health: Health,
     /// Whether an operator has drained this host, which bars it from leading.
     pub drained: bool,
+    /// The pause of the group, if this host knows of one.
+    pub pause: Option<PauseStatus>,
     /// Whether this host is registered as a candidate.
     pub candidate: bool,
     /// The optional features that are currently unavailable on this host, each with the reason.
@@ -107,6 +109,16 @@ pub struct Status {
     pub old_holder: Option<Occupant>,
     /// The VIPs of this host and of another host of the group, if they have none in common.
     pub mismatch: Option<Mismatch>,
+}
+
+/// An operator's pause of the group, as this host knows it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PauseStatus {
+    /// The index of the last change of the pause's key.
+    pub index: u64,
+    /// The only host that may take the lock. `None` if any host may, because the paused leader is
+    /// unknown or drained.
+    pub reserved_for: Option<String>,
 }
 
 /// A machine that answers for one of the group's VIPs although it should not.

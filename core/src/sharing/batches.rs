@@ -199,7 +199,7 @@ pub(super) fn max_operations(change: &Change) -> usize {
         Change::MarkAbandoned { voters, .. } | Change::Acquire { voters, .. } => {
             2 + usize::from(*voters != VotersChange::Ignored)
         }
-        Change::Free { .. } => 3,
+        Change::Free { .. } | Change::RecordPausedLeader { .. } => 3,
         Change::SetVoters { .. } => 4,
         Change::TakeOver { .. } => 6,
         Change::Restore(_)

@@ -50,7 +50,7 @@ fn candidate_entry_is_serialized_as_expected_json() {
     assert_eq!(
         text.unwrap(),
         format!(
-            r#"{{"session":"s1","priority":-7,"lock_delay_ms":3000,"version":"{}","since":"1970-01-01T00:00:00.000Z","peer":"10.0.0.1:8547","secret":"ab{zeros}01"}}"#,
+            r#"{{"session":"s1","priority":-7,"lock_delay_ms":3000,"version":"{}","since":"1970-01-01T00:00:00.000Z","peer":"10.0.0.1:8547","secret":"ab{zeros}01","pause":true}}"#,
             env!("CARGO_PKG_VERSION")
         )
     );
@@ -87,6 +87,7 @@ fn candidate_entry_round_trips() {
                 versions: vec![(own, env!("CARGO_PKG_VERSION").to_owned())],
                 reports: Vec::new(),
                 vip_keys: Default::default(),
+                pause: Default::default(),
                 known: Vec::new(),
                 members: Vec::new(),
                 vips: Default::default(),

@@ -212,6 +212,13 @@ fn txn(writer: &Writer<'_>, texts: &Texts, change: &Change) -> Option<Txn> {
             compares.push(is_at(&texts.request_key, *index));
             operations.extend(delete(&texts.request_key, true));
         }
+        Change::RecordPausedLeader { pause, session, .. } => {
+            compares.push(is_at(other, pause.index));
+            if let Some(session) = session {
+                compares.push(lock.held_by(lease_of(session)?));
+            }
+            operations.push(Op::put(other, content(), NO_LEASE));
+        }
         Change::DetachSession {
             session,
             seen,

@@ -266,6 +266,7 @@ const fn only_undoes(change: &Change) -> bool {
         | Change::RegisterCandidate(_)
         | Change::RegisterDemoted(..)
         | Change::RegisterMember
+        | Change::RecordPausedLeader { .. }
         | Change::DropSwitchover { .. } => false,
     }
 }

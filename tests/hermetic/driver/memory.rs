@@ -287,6 +287,7 @@ impl State {
             | Call::Change(Change::RegisterCandidate(_) | Change::RegisterDemoted(..))
             | Call::Change(Change::UnregisterCandidate(_))
             | Call::Change(Change::RegisterMember | Change::UnregisterMember { .. })
+            | Call::Change(Change::RecordPausedLeader { .. })
             | Call::Change(Change::DropSwitchover { .. })
             | Call::Depose(_)
             | Call::Change(Change::DetachSession { .. }) => Err(failure(FailureKind::Denied)),

@@ -77,6 +77,7 @@ fn entries(ready: &[&str], drained: &[&str]) -> GroupRead {
         versions: Vec::new(),
         reports: Vec::new(),
         vip_keys: Default::default(),
+        pause: Default::default(),
         known: Vec::new(),
         members: Vec::new(),
         vips: Default::default(),

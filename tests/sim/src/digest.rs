@@ -203,6 +203,11 @@ impl Digest {
             Change::RegisterMember => self.put(13),
             Change::UnregisterMember { value, index } => self.put((14, value, index)),
             Change::DropSwitchover { index } => self.put((15, index)),
+            Change::RecordPausedLeader {
+                pause,
+                leader,
+                session,
+            } => self.put((17, pause.index, &leader.value, leader.is_drained, session)),
             Change::DetachSession {
                 session,
                 seen,

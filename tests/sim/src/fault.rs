@@ -253,11 +253,13 @@ pub enum Fault {
     /// The host's switch port drops the replies to the standbys' probes of the VIP, as a source
     /// guard does. The host's own address still works.
     FilterVip { whom: Target },
+    /// An operator pauses the group, and unpauses it when the fault ends.
+    Pause,
 }
 
 impl Fault {
     /// The names of all kinds, as returned by [`kind`](Self::kind).
-    const KINDS: [&str; 61] = [
+    const KINDS: [&str; 62] = [
         "kill",
         "freeze",
         "freeze daemon and server",
@@ -319,6 +321,7 @@ impl Fault {
         "address given away",
         "whole network out",
         "address filtered",
+        "pause",
     ];
 
     /// Returns the names of the fault kinds that are common in single-group schedules on `store`.
@@ -336,7 +339,7 @@ impl Fault {
         let all = Self::KINDS.into_iter();
 
         all.filter(|kind| {
-            !lacks.contains(kind) && !["group stopped", "address filtered"].contains(kind)
+            !lacks.contains(kind) && !["group stopped", "address filtered", "pause"].contains(kind)
         })
         .collect()
     }
@@ -405,6 +408,7 @@ impl Fault {
             Self::OtherServer { .. } => 58,
             Self::Outage { .. } => 59,
             Self::FilterVip { .. } => 60,
+            Self::Pause => 61,
         }]
     }
 
@@ -486,6 +490,7 @@ impl Fault {
             | Self::OtherServer { .. }
             | Self::Outage { .. }
             | Self::UnknownHost { .. }
+            | Self::Pause
             | Self::Replay => None,
         }
     }

@@ -42,6 +42,9 @@
 //!   from another host whose check fails.
 //! - While the store responds within a second, a host with a fence leads within 20 s of a crash or
 //!   a pause, and remains leader.
+//! - No host that knows of a pause takes the lock from the paused leader, or steps down for its
+//!   health or a better host, unless an operator asks for a move. If all hosts know of the pause,
+//!   the VIP does not move, and the paused leader answers even while it is unhealthy.
 //! - A fault in one of several groups costs no other group its leader. At the end, every live
 //!   session is used by a group, and every locked key is held by a session of its own group.
 //!

@@ -11,6 +11,7 @@ mod mix;
 mod moves;
 mod neighbours;
 mod outages;
+mod pauses;
 mod plan;
 mod ports;
 mod reboots;
@@ -43,6 +44,7 @@ pub use self::slow::has_slow_store;
 use crate::fault::{Fault, Record, Target, Ways};
 use crate::group::{self, Identity};
 use crate::request::{KEYS, MOVED_KEY};
+use crate::world::OperatorFeature;
 
 /// The session TTL: the default of the daemon, and the shortest that Consul accepts by default.
 pub const TTL: Duration = Duration::from_secs(10);
@@ -110,6 +112,11 @@ pub struct Surroundings {
     /// Whether Consul's agents list no checks while there is no raft leader, and for some seconds
     /// afterwards. From Consul 1.15.4 on, that happens if several checks change during an outage.
     pub has_busy_agents: bool,
+    /// Whether an operator pauses groups.
+    pub has_pauses: bool,
+    /// Whether all faults happen during one pause that all hosts know of. The network then loses
+    /// nothing by itself, and the VIP must not move unless an operator asks for that.
+    pub is_maintenance: bool,
 }
 
 /// The configuration of one host.
@@ -258,6 +265,21 @@ impl Schedule {
         several::draw(seed).complete(store)
     }
 
+    /// Draws a schedule that uses `feature`, with one group in each process or with `several`.
+    pub fn draw_with(feature: OperatorFeature, several: bool, store: StoreKind, seed: u64) -> Self {
+        let base = match several {
+            true => Self {
+                only_group: None,
+                ..Self::draw_several(store, seed)
+            },
+            false => Self::draw_mix(seed).complete(store),
+        };
+        match feature {
+            OperatorFeature::Pause if !several && seed % 3 == 2 => pauses::maintenance(store, seed),
+            OperatorFeature::Pause => pauses::add(base),
+        }
+    }
+
     /// Adds the features and faults that any kind of schedule may have, and those specific to
     /// `store`.
     fn complete(mut self, store: StoreKind) -> Self {
@@ -331,7 +353,10 @@ impl Schedule {
 
     /// Returns whether the network loses and delays nothing by itself.
     pub const fn has_calm_network(&self) -> bool {
-        self.is_alone() || self.is_shipped || self.only_group.is_some()
+        self.is_alone()
+            || self.is_shipped
+            || self.only_group.is_some()
+            || self.surroundings.is_maintenance
     }
 
     /// Returns whether the network drops all pings for the VIP's holder. Half of all schedules do,

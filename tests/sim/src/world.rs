@@ -25,6 +25,7 @@ mod new_addresses;
 mod observer;
 mod operator;
 mod outage;
+mod pause;
 mod peers;
 mod preference;
 mod promises;
@@ -93,6 +94,15 @@ pub struct RunOptions {
     pub looks_ahead: bool,
     /// Whether each process has several groups.
     pub has_several_groups: bool,
+    /// The operator's feature that the schedules use, if any.
+    pub feature: Option<OperatorFeature>,
+}
+
+/// A feature that only schedules of its own use, so that all other seeds keep their schedules.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum OperatorFeature {
+    /// An operator pauses and unpauses the group.
+    Pause,
 }
 
 /// Selects which violations fail a simulation.
@@ -117,6 +127,7 @@ impl RunOptions {
             counted_violations: CountedViolations::All,
             looks_ahead: false,
             has_several_groups: false,
+            feature: None,
         }
     }
 
@@ -140,10 +151,12 @@ impl Simulation for RunOptions {
     type Violation = Violation;
 
     fn schedule(self, seed: u64, without: &[usize]) -> Schedule {
-        match self.has_several_groups {
-            true => Schedule::draw_several(self.store, seed).without(without),
-            false => Schedule::draw_on(self.store, seed).without(without),
-        }
+        let schedule = match (self.feature, self.has_several_groups) {
+            (None, true) => Schedule::draw_several(self.store, seed),
+            (None, false) => Schedule::draw_on(self.store, seed),
+            (Some(feature), several) => Schedule::draw_with(feature, several, self.store, seed),
+        };
+        schedule.without(without)
     }
 
     fn faults(schedule: &Schedule) -> usize {
@@ -177,8 +190,12 @@ impl Simulation for RunOptions {
     }
 
     fn flag(self) -> Option<&'static str> {
-        let many = self.has_several_groups.then_some("--many");
-        many.or(self.looks_ahead.then_some("--looks-ahead"))
+        match (self.feature, self.has_several_groups) {
+            (Some(OperatorFeature::Pause), false) => Some("--pause"),
+            (Some(OperatorFeature::Pause), true) => Some("--pause --many"),
+            (None, true) => Some("--many"),
+            (None, false) => self.looks_ahead.then_some("--looks-ahead"),
+        }
     }
 }
 

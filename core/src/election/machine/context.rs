@@ -10,6 +10,7 @@ mod cut_off;
 mod fitness;
 mod guard;
 mod lock;
+mod pause;
 mod peers;
 mod preference;
 mod probes;
@@ -39,6 +40,7 @@ use super::store_state::group::Group;
 use super::store_state::history::History;
 use super::store_state::liveness::Liveness;
 use super::store_state::lock_delays::LockDelays;
+use super::store_state::pause::PauseView;
 use super::store_state::problems::StoreProblems;
 use super::store_state::sessions::OwnSessions;
 use super::times::WATCH_TIMEOUT;
@@ -68,6 +70,7 @@ pub(crate) struct MachineContext {
     // The store
     pub(super) group: Group,
     pub(super) history: History,
+    pub(super) pause: PauseView,
     pub(super) lock_delays: LockDelays,
     pub(super) sessions: OwnSessions,
     pub(super) liveness: Liveness,
@@ -113,6 +116,7 @@ impl MachineContext {
             vip_manager: VipManager::default(),
             group: Group::default(),
             history: History::default(),
+            pause: PauseView::new(params.options.may_be_paused),
             lock_delays: LockDelays::default(),
             sessions: OwnSessions::after(&params.previous_session),
             liveness: Liveness::default(),

@@ -35,7 +35,7 @@ pub struct Params {
     /// A consistent read that has shown the lock as abandoned, if the process made one before this
     /// machine started. The wait for the lock-delay then starts from that read.
     pub confirmed_lock: Option<ConfirmedLock>,
-    /// The features that make a takeover faster.
+    /// The optional features, and what is known about this host at the start.
     pub options: Options,
     /// The intervals and limits that depend on how many groups the process has.
     pub pacing: Arc<Pacing>,
@@ -43,7 +43,7 @@ pub struct Params {
     pub nouns: &'static StoreNouns,
 }
 
-/// The features that make a takeover faster. Safety does not depend on any of them.
+/// The optional features of the election, and what is known about this host at the start.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Options {
     /// Whether this host registers as a candidate, and watches the other candidates.
@@ -91,6 +91,9 @@ pub struct Options {
     pub gives_up: GiveUp,
     /// The health of this host, until an event changes it.
     pub health: Health,
+    /// Whether the group may be paused, for example because the previous process knew of a pause. A
+    /// leader then reads the group's keys before it steps down for a failed health check.
+    pub may_be_paused: bool,
 }
 
 impl Default for Options {
@@ -113,6 +116,7 @@ impl Default for Options {
             has_long_lifetime: false,
             gives_up: GiveUp::IfLost,
             health: Health::Good,
+            may_be_paused: false,
         }
     }
 }

@@ -43,7 +43,7 @@ impl Machine {
             old_holder: core
                 .old_holder
                 .blocking_holder(self.now, core.longest_wait())
-                .filter(|_| core.may_lead()),
+                .filter(|_| core.may_take_lock()),
             mismatch: core.group.mismatch(&core.params),
             holder,
             vouches_for: vouches_for.clone(),
@@ -62,6 +62,7 @@ impl Machine {
             overwritten: notes.overwritten,
             health: core.fitness(),
             drained: core.is_drained(),
+            pause: core.pause_status(),
             candidate: session.is_some_and(|session| session.candidacy.registered)
                 && !core.params.options.witness,
             lost: core.problems.lost_features().clone(),

@@ -12,6 +12,7 @@ pub(crate) mod joining;
 pub(crate) mod leading;
 pub(crate) mod member;
 pub(crate) mod member_entry;
+pub(crate) mod pause_record;
 pub(crate) mod planned_move;
 pub(crate) mod preflight;
 pub(crate) mod resigning;

@@ -5,7 +5,7 @@
 //! - *Forced*: this host cannot go on, because of a conflict, a stop or a blocker.
 //! - *Requested*: an operator has asked for a move, with a drain or a switchover.
 //! - *Automatic*: another host would serve better, because of health, priority or an unreachable
-//!   VIP.
+//!   VIP. A pause suspends these reasons.
 
 use alloc::string::String;
 
@@ -79,16 +79,17 @@ impl StepDown {
         now: Timestamp,
         ability: Ability<'_>,
     ) -> Option<Self> {
+        let may_move = !core.stays_for_pause();
         let forced = forced(core).map(Self::to_any_host);
         forced.or_else(|| match ability {
             Ability::GiveUpVip => {
                 let illness = core.health.illness(&core.params.lease_params);
-                illness.map(Self::to_any_host)
+                illness.filter(|_| may_move).map(Self::to_any_host)
             }
             Ability::HandOver(holder) => drain(core)
-                .or_else(|| bad_health(core, holder))
+                .or_else(|| bad_health(core, holder).filter(|_| may_move))
                 .or_else(|| switchover(core, holder))
-                .or_else(|| better_host(core, now, holder)),
+                .or_else(|| better_host(core, now, holder).filter(|_| may_move)),
         })
     }
 

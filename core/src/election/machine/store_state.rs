@@ -4,6 +4,7 @@ pub(crate) mod group;
 pub(crate) mod history;
 pub(crate) mod liveness;
 pub(crate) mod lock_delays;
+pub(crate) mod pause;
 pub(crate) mod problems;
 pub mod removed;
 pub(crate) mod sessions;

@@ -20,6 +20,7 @@ mod lock_delay;
 mod members;
 mod new_addresses;
 mod old_holder;
+mod pause;
 mod peers;
 mod planned_move;
 mod predecessor;

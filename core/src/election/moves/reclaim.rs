@@ -64,7 +64,7 @@ impl Reclaim {
         }
         let Some(after) = after else { return due };
         for group in groups {
-            if self.rests(now, group) || !outranks_leader(group) {
+            if self.rests(now, group) || group.is_paused || !outranks_leader(group) {
                 continue;
             }
             let next = match known.get(&group.group).copied() {

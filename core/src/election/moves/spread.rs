@@ -97,7 +97,8 @@ impl Balancer {
             // If this host, as a standby, could not reach the VIP on the previous leader, keep the
             // group here. The other host may lead few groups precisely because its network is
             // broken.
-            .filter(|_| !group.came_unanswered);
+            .filter(|_| !group.came_unanswered)
+            .filter(|_| !group.is_paused);
         Some(Placement {
             group: name.clone(),
             leader: leader.to_owned(),

@@ -53,6 +53,18 @@ fn forty(leader: &str, ready: &[(&str, i32)]) -> Vec<Standing> {
 }
 
 #[test]
+fn paused_groups_are_neither_reclaimed_nor_spread() {
+    for is_paused in [false, true] {
+        let paused = |group| Standing { is_paused, ..group };
+        assert_eq!(ever_reclaims(&paused(led_by_other(0, -1))), !is_paused);
+        let groups = forty(OWN, &[(OWN, 0), ("web2", 0)]);
+        let groups = Vec::from_iter(groups.into_iter().map(paused));
+        let [_, later] = spread(&groups, [0, 3600].map(Duration::from_secs));
+        assert_eq!(later.is_empty(), is_paused);
+    }
+}
+
+#[test]
 fn host_preempts_only_if_its_configured_and_current_priority_are_both_higher() {
     for (own, leader, outranks) in [
         (0, -1, true),

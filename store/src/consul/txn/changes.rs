@@ -60,6 +60,7 @@ impl<'a> Transaction<'a> {
             | Change::UnregisterCandidate(_)
             | Change::RegisterMember
             | Change::UnregisterMember { .. }
+            | Change::RecordPausedLeader { .. }
             | Change::DropSwitchover { .. } => true,
         };
         Part {
@@ -225,6 +226,13 @@ impl<'a> Transaction<'a> {
             ],
             Change::DropSwitchover { index } => {
                 vec![Op::CheckIndex(request, *index), Op::Delete(request)]
+            }
+            Change::RecordPausedLeader { pause, session, .. } => {
+                let name = self.texts.other_key.as_str();
+                let mut operations = vec![Op::CheckIndex(name, pause.index)];
+                operations.extend(session.iter().map(|session| Op::CheckSession(key, session)));
+                operations.push(Op::Set(Write::plain(name, &self.texts.content)));
+                operations
             }
             Change::DetachSession {
                 session,

@@ -16,6 +16,7 @@ use vip_sim::shrink::shrink;
 use vip_sim::simulation::Simulation;
 use vip_sim::sweep::{Failed, Swept, sweep};
 use vip_sim::trace::Trace;
+use vip_sim::world::OperatorFeature;
 use vip_sim::{StoreKind, companion, follow, world};
 
 /// How many failing seeds each thread collects before it stops.
@@ -55,6 +56,9 @@ struct Arguments {
     /// Simulate electors alongside vip-managers that may stop or lag
     #[arg(long, conflicts_with_all = ["many", "follow", "looks_ahead", "rules"])]
     companion: bool,
+    /// Simulate an operator who pauses and unpauses groups
+    #[arg(long, conflicts_with_all = ["follow", "companion", "looks_ahead", "rules"])]
+    pause: bool,
     /// Let each process look at the lock some time before its group runs, as one with many groups does
     #[arg(long, conflicts_with = "many")]
     looks_ahead: bool,
@@ -105,9 +109,19 @@ fn run(arguments: &Arguments) -> anyhow::Result<bool> {
             ),
         };
     }
+    let (feature, own_rules): (_, &[_]) = if arguments.pause {
+        (Some(OperatorFeature::Pause), &rules::election::PAUSE)
+    } else {
+        (None, &[])
+    };
     let broken = broken(
         arguments,
-        &[&rules::election::ALL[..], &rules::election::SHARED[..]].concat(),
+        &[
+            &rules::election::ALL[..],
+            &rules::election::SHARED[..],
+            own_rules,
+        ]
+        .concat(),
     )?;
     if let Some(rule) = broken
         && rules::election::SHARED.contains(&rule) != arguments.many
@@ -131,6 +145,7 @@ fn run(arguments: &Arguments) -> anyhow::Result<bool> {
         broken_in_model,
         looks_ahead: arguments.looks_ahead,
         has_several_groups: arguments.many,
+        feature,
         ..world::RunOptions::default()
     };
     simulate(arguments, options)

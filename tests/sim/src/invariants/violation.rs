@@ -90,6 +90,13 @@ pub enum Violation {
     /// After a total network outage, this host requested the lock before the last leader did,
     /// although that leader is a candidate again.
     LastLeaderOvertaken(usize),
+    /// This host knew of a pause, but tried to take the lock from the paused leader, or to pass it
+    /// on, without an operator's request.
+    PauseIgnored(usize),
+    /// This paused leader stepped down for its health, or for a better host.
+    PausedLeaderLeft(usize),
+    /// The VIP moved to this host during a pause, without an operator's request.
+    MovedInPause(usize),
     /// A violation in the group with this number, in a schedule with several groups.
     InGroup(usize, Box<Self>),
 }
@@ -122,6 +129,9 @@ impl Violation {
             Self::TakenAddressAdded(_) => "a taken address added",
             Self::EarlyReclaim(_) => "a reclaim without a rest",
             Self::LastLeaderOvertaken(_) => "the last leader overtaken",
+            Self::PauseIgnored(_) => "lock taken from a paused leader",
+            Self::PausedLeaderLeft(_) => "a paused leader stepped down",
+            Self::MovedInPause(_) => "a move during a pause",
             Self::Idle(_) => "a session that nobody uses",
             Self::LockedByUnusedSession(_) => "a key locked for nobody",
             Self::TooManyRequests(..) => "too many requests under way",
@@ -201,6 +211,9 @@ impl fmt::Display for Violation {
             Self::LostToBusyKernel(host)
             | Self::TakenAddressAdded(host)
             | Self::EarlyReclaim(host)
+            | Self::PauseIgnored(host)
+            | Self::PausedLeaderLeft(host)
+            | Self::MovedInPause(host)
             | Self::LastLeaderOvertaken(host)
             | Self::EarlyRelease(host)
             | Self::HandoverDespiteCopy(host)

@@ -18,7 +18,17 @@ pub const SHARED: [Rule; 4] = [
     Rule::DetachIsConfirmed,
 ];
 
-/// All rules about a single group.
+/// The rules that apply only while a group is paused.
+pub const PAUSE: [Rule; 6] = [
+    Rule::PauseReservesLock,
+    Rule::PausedLeaderStays,
+    Rule::PausedLeaderReturns,
+    Rule::PausePreventsHandover,
+    Rule::PauseFollowsLeader,
+    Rule::PauseIsReadFirst,
+];
+
+/// All other rules about a single group.
 pub const ALL: [Rule; 57] = [
     Rule::LeaseWithinLockDelay,
     Rule::ConfirmByConsistentRead,
@@ -147,5 +157,11 @@ pub const fn text(rule: Rule) -> &'static str {
         Rule::VacatedKeyIsRestored => "a leader that stays writes its name back",
         Rule::StoppedVipManagerRanksLast => "a host whose vip-manager is stopped leads last",
         Rule::LeaderWithoutVipHandsOver => "a leader that cannot get the VIP hands over",
+        Rule::PauseReservesLock => "a pause reserves the lock for the paused leader",
+        Rule::PausedLeaderStays => "a paused leader ignores its health and better hosts",
+        Rule::PausedLeaderReturns => "a paused leader returns although its check fails",
+        Rule::PausePreventsHandover => "a paused leader hands over only on request",
+        Rule::PauseFollowsLeader => "each leader records itself in the pause",
+        Rule::PauseIsReadFirst => "a restarted leader reads the pause first",
     }
 }

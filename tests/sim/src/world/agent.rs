@@ -46,6 +46,7 @@ impl World<'_> {
                     | Call::Change(Change::UnregisterCandidate(_))
                     | Call::Change(Change::RegisterMember | Change::UnregisterMember { .. })
                     | Call::Change(Change::HandOver { .. })
+                    | Call::Change(Change::RecordPausedLeader { .. })
                     | Call::Change(Change::DropSwitchover { .. })
             ),
             Feature::Liveness => matches!(

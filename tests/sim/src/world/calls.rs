@@ -28,6 +28,7 @@ impl World<'_> {
     pub(super) fn call(&mut self, seat: Seat, op: OpId, call: Call, timeout: Duration) {
         self.record_call(seat, op, &call);
         self.check_head_start(seat, &call);
+        self.check_paused_call(seat, &call);
         if let Call::Change(Change::Acquire { .. }) = call {
             self.check_first_wait(seat);
         } else if let Call::Change(Change::MarkAbandoned {

@@ -173,6 +173,7 @@ impl World<'_> {
         let (store, key) = (self.cluster.newest(), self.key(seat));
         self.is_reached(seat)
             && self.is_fit(seat)
+            && self.is_paused_leader(seat) != Some(false)
             && !self.may_hold_back(seat)
             && !self.hosts[seat.host].plan.witness
             && store

@@ -85,7 +85,9 @@ impl World<'_> {
             host_state.gone = self.now;
         }
         for seat in &mut host_state.seats {
-            seat.election = None;
+            if let Some(election) = seat.election.take() {
+                seat.knew_pause |= election.machine.status().pause.is_some();
+            }
             seat.kernel.fence.forsake();
         }
         self.trace

@@ -241,6 +241,10 @@ impl World<'_> {
             match (leads(before), leads(desired)) {
                 (false, true) => self.begin_tenure(seat),
                 (true, false) => self.end_tenure(seat),
+                // A restarted leader may step down in the step in which it begins to lead.
+                (false, false) if before.target == VipTarget::Kept => {
+                    self.check_paused_step_down(seat)
+                }
                 (_, _) => {}
             }
             self.apply_desired_state(seat);
@@ -279,6 +283,7 @@ impl World<'_> {
             .log(self.now, Who::Seat(seat), || "leads no longer".to_owned());
         self.hosts[seat].led_until = self.now;
         self.record_step_down(seat);
+        self.check_paused_step_down(seat);
         self.end_leader_only_tenure(seat);
         self.check_end_of_tenure(seat);
         if self

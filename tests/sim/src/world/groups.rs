@@ -177,6 +177,7 @@ impl World<'_> {
                 true => Health::Unknown,
                 false => self.fitness(seat),
             },
+            may_be_paused: self.hosts[seat].knew_pause,
             ..Options::default()
         }
     }

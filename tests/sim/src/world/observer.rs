@@ -25,6 +25,9 @@ impl World<'_> {
         }
         self.check_foreign_overlap();
         for group in 0..self.groups.len() {
+            if self.schedule.surroundings.has_pauses {
+                self.record_requested_moves(group);
+            }
             if let Err(violation) = self.check_group(group) {
                 self.violate(group, violation);
             }

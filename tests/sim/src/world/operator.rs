@@ -62,7 +62,7 @@ impl World<'_> {
     }
 
     /// Deletes trigger keys that contain no valid lock, which daemons leave alone. Also ends the
-    /// drains that could not be ended while the store had no leader, and restarts the daemons that
+    /// drains and pauses that could not be ended while the store had no leader, and restarts the daemons that
     /// reject a new cluster id.
     pub(super) fn tidy(&mut self) {
         let pause = Duration::from_secs(1);
@@ -80,6 +80,7 @@ impl World<'_> {
                     self.resume(seat);
                 }
             }
+            self.unpause(group);
             let key = self.key_in_use(group);
             if let LockState::NotALock { .. } = self.cluster.newest().lock(key).state {
                 self.submit_manually(Command::Delete(key.to_owned()));
@@ -87,7 +88,7 @@ impl World<'_> {
         }
     }
 
-    fn drain_key(&self, seat: Seat) -> String {
+    pub(super) fn drain_key(&self, seat: Seat) -> String {
         entries::drain_key(self.key(seat), &self.hosts[seat.host].plan.identity.value())
     }
 }

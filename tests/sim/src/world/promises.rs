@@ -207,13 +207,15 @@ impl World<'_> {
     }
 
     /// Returns whether a group runs on a host that is healthy, is not drained, reaches the store,
-    /// and whose kernel can add a VIP.
+    /// and whose kernel can add a VIP. A paused leader need not be healthy.
     pub(super) fn is_well(&self, seat: Seat) -> bool {
         let (host, seat_state) = (seat.host, &self.hosts[seat]);
         let drain = entries::drain_key(self.key(seat), &self.identity(host).value());
         self.reaches_store(host)
             && !self.hosts[host].locks.are_held()
-            && seat_state.unfit == 0
+            && (seat_state.unfit == 0
+                || self.schedule.surroundings.is_maintenance
+                    && self.is_paused_leader(seat) == Some(true))
             && !seat_state.kernel.has_foreign_address
             && seat_state
                 .election

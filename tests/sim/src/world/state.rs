@@ -18,6 +18,7 @@ use super::filtered_vip::VipFilter;
 use super::holder_probes::Sight;
 use super::lists::SentList;
 use super::lone_leader::LeaderOnlyState;
+use super::pause::Pauses;
 use super::preference::PreferredCheck;
 use super::second_address::SecondAddress;
 use super::shutdown::Shutdown;
@@ -130,6 +131,8 @@ pub(super) struct SeatState {
     pub(super) filter: VipFilter,
     /// When the host was drained, if it still is.
     pub(super) drained: Option<Duration>,
+    /// Whether a daemon of the host knew of a pause when it ended.
+    pub(super) knew_pause: bool,
 }
 
 /// The state of a group that spans all hosts.
@@ -153,6 +156,7 @@ pub(super) struct Group {
     pub(super) lists: Vec<SentList>,
     /// The numbers of all sent voter lists that permit a fast takeover.
     pub(super) direct_lists: BTreeSet<ListNumber>,
+    pub(super) pauses: Pauses,
 }
 
 impl Host {
@@ -209,6 +213,7 @@ impl Group {
             last_holder: None,
             lists: Vec::new(),
             direct_lists: BTreeSet::new(),
+            pauses: Pauses::default(),
         }
     }
 }

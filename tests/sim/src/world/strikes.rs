@@ -193,6 +193,7 @@ impl World<'_> {
             Fault::SecondAddressTaken => self.second_address_taken += 1,
             Fault::FilterVip { .. } => self.hosts[seat].filter.faults += 1,
             Fault::Replay => self.network.replays += 1,
+            Fault::Pause => self.pause(group),
             Fault::DeleteEntry { .. } => {
                 let entry = entries::candidate_key(key, &self.hosts[host].plan.identity.value());
                 self.submit_manually(Command::Delete(entry));
@@ -303,6 +304,7 @@ impl World<'_> {
             Fault::SecondAddressTaken => self.second_address_taken -= 1,
             Fault::FilterVip { .. } => self.hosts[seat].filter.faults -= 1,
             Fault::Replay => self.network.replays -= 1,
+            Fault::Pause => self.unpause(group),
             Fault::NoMemory { full, .. } => {
                 self.hosts[host].full -= 1;
                 self.hosts[host].read_only -= u32::from(!full);

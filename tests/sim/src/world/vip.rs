@@ -203,6 +203,7 @@ impl World<'_> {
             let last = self.groups[seat.group].last_holder.replace(seat.host);
             if last.is_some_and(|last| last != seat.host) {
                 self.tally.saw("failovers");
+                self.check_paused_move(seat);
             }
         }
         self.trace

@@ -16,6 +16,7 @@ use crate::violations::assert_no_violation;
 mod companion;
 mod filtered_vip;
 mod inputs;
+mod pause;
 mod regressions;
 mod violations;
 

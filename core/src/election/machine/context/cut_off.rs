@@ -168,7 +168,7 @@ impl MachineContext {
         let monitor = self.leader_as_member().and(self.listener.monitor());
         monitor.is_some_and(|monitor| {
             monitor.is_missed() || self.reachability.misses_address(monitor.leader())
-        }) && self.may_lead()
+        }) && self.may_take_lock()
             && self.problems.allows(Feature::PeerWatch)
     }
 

@@ -24,10 +24,16 @@ impl MachineContext {
         self.is_fit() && self.blocker().is_none()
     }
 
+    /// Returns whether this host may lead, and may also take the lock without a handover.
+    pub(crate) fn may_take_lock(&self) -> bool {
+        self.may_lead() && !self.is_barred_by_pause()
+    }
+
     pub(crate) fn is_fit(&self) -> bool {
         !self.params.options.witness
             && !self.departure.has_withdrawn()
-            && matches!(self.fitness(), Health::Good | Health::Failing { .. })
+            && (matches!(self.fitness(), Health::Good | Health::Failing { .. })
+                || self.is_excused_by_pause())
     }
 
     /// Returns whether this host should be registered in the store as a candidate, or as a witness.
@@ -43,7 +49,7 @@ impl MachineContext {
     /// Returns whether this leader should hand over as soon as a healthy host is available: either
     /// it is drained, or the last passing result of its health check is too old.
     pub(crate) fn should_step_down(&self) -> bool {
-        (*self.health.checks() == Health::Stale
+        (*self.health.checks() == Health::Stale && !self.stays_for_pause()
             || self.is_drained() && !self.departure.wants_permit())
             && self.params.lease_params.keeps(Rule::StaleLeaderStepsDown)
     }
@@ -81,6 +87,9 @@ impl MachineContext {
 
     /// Returns whether this host or another candidate could take over from `leader`.
     pub(crate) fn knows_fit_host_except(&self, leader: &str) -> bool {
+        if self.is_barred_by_pause() {
+            return false;
+        }
         self.may_lead() && !self.sessions.is_lacking()
             || self
                 .group
@@ -98,7 +107,7 @@ impl MachineContext {
     /// switchover, a preemption, or a handover because the VIP seemed to be absent.
     ///
     /// A leader whose health check fails always steps down, even if it is also drained or asked to
-    /// switch over.
+    /// switch over, unless the group is paused.
     pub(crate) fn may_refuse(&self, reason: &StepDownReason) -> bool {
         let is_planned = matches!(
             reason,
@@ -112,7 +121,7 @@ impl MachineContext {
             Health::Bad(_) | Health::Stale | Health::Failing { .. } => false,
         };
         is_planned
-            && is_healthy
+            && (is_healthy || self.stays_for_pause())
             && self.is_alongside_vip_manager()
             && self.keeps(Rule::RemainingVipRefusesMove)
     }

@@ -52,6 +52,7 @@ impl MachineContext {
             .record_tombstones(&read, self.params.addresses_to_hold());
         self.new_addresses
             .record_read(&read, self.params.addresses_to_hold());
+        self.pause.record_read(read.pause.current.clone());
         self.group.update(now, read);
         self.review_group();
         self.voter_support

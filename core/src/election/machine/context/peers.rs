@@ -199,6 +199,7 @@ impl MachineContext {
         let is_for_voters = |leader| self.history.is_for_voters_to_take(leader, &self.group);
         !self.listener.is_deposing()
             && self.stands()
+            && !self.is_barred_by_pause()
             && self.problems.allows(Feature::PeerWatch)
             && !self.listener.listens_to().is_some_and(is_for_voters)
     }

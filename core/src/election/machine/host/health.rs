@@ -79,6 +79,11 @@ impl HostHealth {
         self.checks == Health::Drained || reads_group && self.drain == Drain::On
     }
 
+    /// Returns whether this host has read, during its current session, that it is not drained.
+    pub(crate) fn is_known_undrained(&self) -> bool {
+        self.drain == Drain::Off && self.checks != Health::Drained
+    }
+
     /// Marks the drain state as unknown until the next read from the store, because an operator may
     /// have drained this host while it had no session. A host that is already drained stays
     /// drained.

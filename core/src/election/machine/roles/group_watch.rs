@@ -46,6 +46,9 @@ impl GroupWatch {
         if !core.has_candidates() {
             return;
         }
+        if core.pause.take_read() {
+            (self.watch, self.index) = (Attempt::Due(now), 0);
+        }
         let index = self.index;
         // The first read does not wait for a change.
         let timeout = if index == 0 {
@@ -87,8 +90,11 @@ impl GroupWatch {
             Ok(_) | Err(_) => {
                 self.watch = Attempt::Due(now + self.backoff.next(&mut core.rng));
                 self.unseen = self.unseen.saturating_add(1);
-                if self.unseen >= FIRST_READ_ATTEMPTS && !core.lacks_tombstones() {
-                    core.health.assume_not_drained();
+                if self.unseen >= FIRST_READ_ATTEMPTS {
+                    core.pause.stop_suspecting();
+                    if !core.lacks_tombstones() {
+                        core.health.assume_not_drained();
+                    }
                 }
                 return Some(false);
             }

@@ -9,6 +9,7 @@ use alloc::vec::Vec;
 use super::group_watch::GroupWatch;
 use super::leading::Leading;
 use super::member_entry::MemberEntry;
+use super::pause_record::PauseRecord;
 use super::resigning::Resigning;
 use super::session::Session;
 use super::standby::Standby;
@@ -28,6 +29,7 @@ pub(crate) struct Member {
     watches: Watches,
     group_watch: GroupWatch,
     entry: MemberEntry,
+    pause_record: PauseRecord,
     pub(crate) position: Position,
 }
 
@@ -53,6 +55,7 @@ impl Member {
             watches,
             group_watch: GroupWatch::new(now),
             entry: MemberEntry::new(now),
+            pause_record: PauseRecord::default(),
             position: Position::Standby(standby),
         }
     }
@@ -117,6 +120,7 @@ impl Member {
         self.watches.deadlines(into);
         into.extend(self.group_watch.deadline(core));
         into.extend(self.entry.deadline(core, session));
+        into.extend(self.pause_record.deadline(core, self.serving(session)));
         if let Some(standby) = self.standby() {
             standby.deadlines(core, session.map(|session| &session.id), into);
         }
@@ -192,6 +196,13 @@ impl Member {
             session.candidacy.send(core, now, &session.id);
         }
         self.entry.send(core, now, session.as_deref());
+        let serving = self.serving(session.as_deref());
+        self.pause_record.send(core, now, serving);
+    }
+
+    /// Returns the ID of `session` if this host leads with it.
+    fn serving<'a>(&self, session: Option<&'a Session>) -> Option<&'a SessionId> {
+        self.leading().and(session).map(|session| &session.id)
     }
 
     pub(crate) fn next_state(
@@ -239,6 +250,7 @@ impl Member {
             Position::Standby(standby)
                 if !core.departure.is_stopping()
                     && standby.confirmations_are_late()
+                    && !core.stays_for_pause()
                     && core.eligible(&session.id, None).next().is_some() =>
             {
                 core.flaps.record_flap(now, now, Blocker::SlowConsul);
@@ -309,6 +321,7 @@ impl Member {
                 core.reachability.begin_tenure();
                 core.old_holder.begin_tenure();
                 core.vouching.begin_tenure();
+                core.pause.begin_tenure(&core.params.value);
                 self.position = Position::Leading(leading);
             }
             Next::StandBy(standby, reason) => {

@@ -311,6 +311,8 @@ impl Resigning {
     ///
     /// - Normally, it is handed to the successor in one transaction.
     /// - If there is no suitable successor, it is released.
+    /// - In a pause, it is handed over only for a switchover or a drain. Otherwise it is released,
+    ///   or abandoned if that is the only way to leave this host's name in the store.
     /// - If this host is a new group's first leader and has found the VIP on another machine, the
     ///   lock is reset to `(vacant)`, which marks the group as new again.
     fn give_away(&self, core: &MachineContext, now: Timestamp) -> Step {
@@ -327,7 +329,14 @@ impl Resigning {
         );
         let has_held_vip =
             !was_refused && (self.led_since.is_some() || !core.probes_for_old_holder());
-        let may_hand_over = has_held_vip && !core.vip.has_foreign_copy();
+        let must_stay = core.current_pause().is_some()
+            && !self.plan.requested
+            && !core.is_drained()
+            && core.keeps(Rule::PausePreventsHandover);
+        if must_stay && self.has_led() && has_held_vip && core.only_lock_names_paused_leader() {
+            return Step::send(Request::Destroy, now);
+        }
+        let may_hand_over = has_held_vip && !core.vip.has_foreign_copy() && !must_stay;
         let successor =
             (core.has_candidates() && may_hand_over).then(|| core.successor(&self.session, to));
         match successor.flatten() {

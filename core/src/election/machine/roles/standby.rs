@@ -310,6 +310,7 @@ impl Standby {
         core.old_holder
             .record_lock_state(now, &state, core.failover_times().slowest());
         core.vouching.see(&state);
+        core.pause.record_lock(&state);
         self.view = View::Known(state);
     }
 

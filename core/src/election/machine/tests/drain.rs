@@ -206,6 +206,7 @@ fn switchover_to_drained_host_is_refused_with_reason() {
         versions: Vec::new(),
         reports: Vec::new(),
         vip_keys: Default::default(),
+        pause: Default::default(),
         known: Vec::new(),
         members: Vec::new(),
         vips: Default::default(),

@@ -51,6 +51,7 @@ pub(crate) fn group_read(candidates: Vec<Candidate>) -> GroupRead {
         versions: Vec::new(),
         reports: Vec::new(),
         vip_keys: Default::default(),
+        pause: Default::default(),
         known: Vec::new(),
         members: Vec::new(),
         vips: Default::default(),

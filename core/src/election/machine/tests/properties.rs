@@ -86,6 +86,7 @@ fn answer(call: &Call, index: u64, choice: u8) -> Result<Answer, Failure> {
         | Call::Change(Change::UnregisterCandidate(_))
         | Call::Change(
             Change::DropSwitchover { .. }
+            | Change::RecordPausedLeader { .. }
             | Change::RegisterMember
             | Change::UnregisterMember { .. },
         )
@@ -101,6 +102,7 @@ fn answer(call: &Call, index: u64, choice: u8) -> Result<Answer, Failure> {
             versions: Vec::new(),
             reports: Vec::new(),
             vip_keys: Default::default(),
+            pause: Default::default(),
             known: Vec::new(),
             members: Vec::new(),
             vips: Default::default(),
@@ -284,6 +286,7 @@ impl Watcher {
                 | Call::Change(Change::UnregisterCandidate(_))
                 | Call::Change(
                     Change::DropSwitchover { .. }
+                    | Change::RecordPausedLeader { .. }
                     | Change::RegisterMember
                     | Change::UnregisterMember { .. },
                 )

@@ -43,5 +43,5 @@ kinds! {
     DeregisterLivenessCheck;
     changes: MarkAbandoned, Acquire, TakeOver, SetVoters, Free, Restore, Vacate, Release, HandOver,
     RegisterCandidate, RegisterDemoted, UnregisterCandidate, RegisterMember, UnregisterMember,
-    DropSwitchover
+    DropSwitchover, RecordPausedLeader
 }

@@ -429,6 +429,7 @@ pub(super) fn listing(
         versions: Vec::new(),
         reports: Vec::new(),
         vip_keys: Default::default(),
+        pause: Default::default(),
         known: Vec::new(),
         members: Vec::new(),
         vips: Default::default(),

@@ -235,7 +235,7 @@ impl Standby {
     ) -> Option<(Timestamp, DeadlineReason, Request)> {
         let at = self.not_before;
         let retry = |request| Some((at, DeadlineReason::Retry, request));
-        let can_hold = own.is_some() && core.may_lead();
+        let can_hold = own.is_some() && core.may_take_lock();
         let acquire = |index: &u64, voters| {
             Some(Request::Acquire {
                 session: own?.clone(),
@@ -315,7 +315,9 @@ impl Standby {
             // The VIP must be off this host first, because this host may itself be the previous
             // leader.
             LockState::Abandoned { index, list, value }
-                if core.voters_of(*list).is_some() && core.vip.is_off() =>
+                if core.voters_of(*list).is_some()
+                    && core.vip.is_off()
+                    && !core.only_lock_names_paused_leader() =>
             {
                 // The voters that can lead go first.
                 let free_at = core.after_last_leader(value, *list, self.waited_out(core, *list));

@@ -196,6 +196,9 @@ impl Standby {
             return None;
         };
         let over_at = held.lease_over_at(core).filter(|_| own != Some(&held.by))?;
+        if core.is_barred_by_pause() {
+            return None;
+        }
         let Some(confirmed_at) = held.confirmed_at(core) else {
             let at = self.urgent_confirmation_at(core)?;
             return Some((at, DeadlineReason::Silence, Request::Confirmation));
@@ -219,6 +222,7 @@ impl Standby {
             .voters_of(held.list)
             .is_some_and(|list| list.hosts.len() <= 2);
         let at = match session {
+            None if core.only_lock_names_paused_leader() => return None,
             Some(own) => core
                 .ranked_acquire_at(own, free_at, false)
                 .max(core.flaps.campaign_after()),

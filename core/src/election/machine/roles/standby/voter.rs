@@ -65,7 +65,7 @@ impl Standby {
         let View::Known(LockState::Abandoned { list, .. }) = self.view else {
             return;
         };
-        if !core.reachability.finds_port_dead(leader) || !core.may_lead() {
+        if !core.reachability.finds_port_dead(leader) || !core.may_take_lock() {
             return;
         }
         let group = core.params.group;

@@ -23,7 +23,9 @@ impl Standby {
                 Some(LockDelay::Refused)
             }
             View::Known(LockState::Abandoned { list, .. })
-                if self.in_flight.is_none() && core.may_lead() && !core.sessions.is_lacking() =>
+                if self.in_flight.is_none()
+                    && core.may_take_lock()
+                    && !core.sessions.is_lacking() =>
             {
                 let expected_at = core.first_leader.expected_unused_at(core.failover_times());
                 let unused_at = core.unused_at().or(expected_at).unwrap_or(Timestamp::ZERO);

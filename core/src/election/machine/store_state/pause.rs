@@ -1,0 +1,99 @@
+//! Pure: what this host knows about an operator's pause, and which host the pause applies to.
+//!
+//! Invariant: a pause only keeps this host from acting. It never shortens a wait or extends a
+//! lease, so an outdated view of it cannot cause a split brain.
+
+use alloc::string::String;
+
+use crate::election::lock::{FORCED, LockState, VACANT};
+use crate::election::pause::Pause;
+
+#[derive(Debug, Default)]
+pub(crate) struct PauseView {
+    pause: Option<Pause>,
+    /// Whether a pause is possible, although this process has not read the pause's key yet.
+    is_suspected: bool,
+    /// The index of the lock when it was last seen, and the host that it named.
+    lock: (Option<u64>, Option<String>),
+    /// Whether the lock has stopped naming a host since the pause's key was read. Another host may
+    /// have led in between, and recorded itself in that key.
+    is_outdated: bool,
+    /// Whether the read that brings an outdated view up to date has yet to be sent.
+    wants_read: bool,
+}
+
+impl PauseView {
+    pub(crate) fn new(is_suspected: bool) -> Self {
+        Self {
+            is_suspected,
+            ..Self::default()
+        }
+    }
+
+    pub(crate) const fn pause(&self) -> Option<&Pause> {
+        self.pause.as_ref()
+    }
+
+    pub(crate) const fn is_suspected(&self) -> bool {
+        self.is_suspected
+    }
+
+    pub(crate) const fn is_outdated(&self) -> bool {
+        self.is_outdated
+    }
+
+    /// Returns the name of the paused leader, or `None` if there is no pause or that host is
+    /// unknown.
+    ///
+    /// The name in the lock takes precedence, because a new leader needs a moment to record itself
+    /// in the pause's key.
+    pub(crate) fn leader(&self) -> Option<&str> {
+        let recorded = self.pause.as_ref()?.leader.as_ref();
+        let (_, in_lock) = &self.lock;
+        in_lock
+            .as_deref()
+            .or(recorded.map(|leader| leader.value.as_str()))
+    }
+
+    pub(crate) fn record_read(&mut self, pause: Option<Pause>) {
+        self.pause = pause;
+        (self.is_suspected, self.is_outdated, self.wants_read) = (false, false, false);
+    }
+
+    /// Gives up waiting for the first read of the pause's key.
+    pub(crate) const fn stop_suspecting(&mut self) {
+        self.is_suspected = false;
+    }
+
+    /// Records the state of the lock, as this host sees it as a standby.
+    pub(crate) fn record_lock(&mut self, state: &LockState) {
+        let name = match state {
+            LockState::Held {
+                value,
+                is_marked: true,
+                ..
+            }
+            | LockState::Abandoned { value, .. } => Some(value),
+            LockState::Held { .. }
+            | LockState::Missing
+            | LockState::Released { .. }
+            | LockState::NotALock { .. } => None,
+        };
+        let name = name.filter(|name| ![VACANT, FORCED].contains(&name.as_str()));
+        let lock = (state.index(), name.cloned());
+        if self.pause.is_some() && name.is_none() && lock != self.lock {
+            (self.is_outdated, self.wants_read) = (true, true);
+        }
+        self.lock = lock;
+    }
+
+    /// Records that this host, whose name is `own_value`, has become the leader.
+    pub(crate) fn begin_tenure(&mut self, own_value: &str) {
+        self.lock = (None, Some(own_value.into()));
+    }
+
+    /// Returns whether the pause's key must be read again, by a request that is sent after now.
+    pub(crate) fn take_read(&mut self) -> bool {
+        core::mem::take(&mut self.wants_read)
+    }
+}
