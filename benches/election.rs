@@ -50,6 +50,8 @@ fn op(actions: &[Action], is_wanted: fn(&Call) -> bool) -> OpId {
         | Action::Probe { .. }
         | Action::ProbeNewAddresses { .. }
         | Action::ProbeForHolder { .. }
+        | Action::RunHook { .. }
+        | Action::KillHook
         | Action::CheckAddress
         | Action::ProbeNeighbours { .. } => None,
     });

@@ -11,7 +11,7 @@ pub mod cause;
 pub mod check;
 pub mod explanation;
 pub mod health;
-
+pub mod hook;
 pub mod lease;
 pub mod lock;
 pub mod machine;

@@ -226,6 +226,8 @@ impl<S: Store, M: SessionRecorder, O: Peers> ActionRunner<S, M, O> {
                         .map(|probes| probes.old_holder(hosts, met, last));
                     self.probe = pending.map(|answer| answer.map(Some).boxed());
                 }
+                // The daemon configures no hook for which the election waits.
+                Action::RunHook { .. } | Action::KillHook => {}
                 Action::CheckAddress => {
                     let found = self.probes.as_ref().map(|probes| probes.check_local_vip());
                     let (stays_for, conflicting_vip) = found.unwrap_or_default();

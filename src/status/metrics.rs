@@ -132,6 +132,7 @@ const fn blocker_name(blocker: &Blocker) -> &'static str {
         Blocker::InterfaceMissing => "interface_missing",
         Blocker::Ipv6Disabled => "ipv6_disabled",
         Blocker::SlowConsul => "slow_consul",
+        Blocker::HookFailed(_) => "hook_failed",
         Blocker::Refused(_) => "refused",
     }
 }

@@ -228,6 +228,7 @@ impl Machine {
             }
             Event::Health(health) => self.core.health.record_checks(now, health),
             Event::VipManager(state) => self.core.vip_manager.record(now, state),
+            Event::HookEnded { op, result } => self.core.hooks.ended(op, result),
             Event::Withdraw => self.core.departure.withdraw(),
             Event::Stop => {
                 self.core.departure.stop();
@@ -318,6 +319,7 @@ impl Machine {
             deadlines.extend(self.core.beat_deadline());
         }
         deadlines.extend(self.new_address_deadline());
+        deadlines.extend(self.core.hooks.deadline(&self.core.vip));
         if self.takes_part() {
             self.member
                 .deadlines(&self.core, self.state.live_session(), &mut deadlines);
@@ -351,6 +353,7 @@ impl Machine {
         let leading = self.member.leading();
         matches!(&self.state, State::Resigning(resigning) if resigning.uses_permit())
             || leading.is_some_and(|leading| leading.moves.is_pending())
+            || self.core.leaving.is_some()
     }
 
     fn session(&self) -> Option<SessionId> {
@@ -515,8 +518,13 @@ impl Machine {
             Some(_) => self.member.standby().is_some_and(Standby::keeps_address),
             None => matches!(self.state, State::Adopting(_)),
         };
-        self.core.vip.set_target(match self.lease() {
-            Some(lease) => VipTarget::HeldUntil(lease),
+        let lease = self.lease();
+        self.core.update_hooks(self.now, lease);
+        self.core.vip.set_target(match lease {
+            Some(lease) if self.core.hooks.allow_vip() => VipTarget::HeldUntil(lease),
+            // The first report will show whether the previous process has left its VIP up.
+            Some(_) if self.core.vip.report().is_none() => VipTarget::Kept,
+            Some(_) => VipTarget::Absent,
             None if is_kept => VipTarget::Kept,
             None => VipTarget::Absent,
         });

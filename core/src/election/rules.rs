@@ -265,4 +265,25 @@ pub enum Rule {
     /// A restarted leader of a paused group reads the pause before it acts on a failed health
     /// check. Without this rule, it steps down if the check's result comes first.
     PauseIsReadFirst,
+    /// A leader adds the VIP only after `before-leader` has succeeded. Without this rule, it does
+    /// so as soon as the hook has started.
+    VipWaitsForHook,
+    /// `before-leader` runs again after a lease has ended, because another host may have led since.
+    /// Without this rule, an earlier success still counts.
+    EachTenureRunsHook,
+    /// A hook starts only after the kernel has reported that the VIP is gone. Without this rule,
+    /// clients may still reach the service while `before-standby` runs.
+    HookWaitsForVipRemoval,
+    /// A running hook is killed when the lease ends. Without this rule, it runs on while another
+    /// host leads.
+    HookEndsWithLease,
+    /// A leader passes the lock on only after `before-standby` has ended. Without this rule, it
+    /// does so as soon as the hook has started.
+    LockWaitsForHook,
+    /// A switchover, drain or preemption is cancelled if `before-standby` fails. Without this rule,
+    /// the lock passes on anyway.
+    FailedHookCancelsMove,
+    /// After a cancelled move, `before-leader` must succeed again before the VIP is restored.
+    /// Without this rule, the VIP returns to a service that may be half demoted.
+    CancelledMoveRunsHook,
 }

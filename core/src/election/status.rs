@@ -13,6 +13,7 @@ use crate::election::call::{Failure, FailureKind};
 use crate::election::cause::Cause;
 use crate::election::explanation::Explanation;
 use crate::election::health::Health;
+use crate::election::hook::Hook;
 use crate::election::lease::Lease;
 use crate::election::lock::NotALock;
 use crate::election::session::SessionId;
@@ -57,6 +58,9 @@ pub struct Status {
     pub health: Health,
     /// Whether an operator has drained this host, which bars it from leading.
     pub drained: bool,
+    /// The hook that is running, or that this leader is about to run. A leader with such a hook
+    /// does not hold the VIP.
+    pub hook: Option<Hook>,
     /// The pause of the group, if this host knows of one.
     pub pause: Option<PauseStatus>,
     /// Whether this host is registered as a candidate.
@@ -76,7 +80,8 @@ pub struct Status {
     /// Why a switchover request was refused, if that happened in the last step.
     pub refused_request: Option<String>,
     /// Set if this leader cancelled a planned handover in the last step, because vip-manager did
-    /// not remove the VIP from this host. Contains the reason why the handover was planned.
+    /// not remove the VIP from this host, or because of `before-standby`. Contains the reason why
+    /// the handover was planned.
     pub refused_move: Option<StepDownReason>,
     /// Set if, in the last step, this host ended the session of an unresponsive leader or took its
     /// lock. Contains that leader, and for how long its heartbeats had been missing.

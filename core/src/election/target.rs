@@ -78,6 +78,8 @@ pub enum Blocker {
     Ipv6Disabled,
     /// The store responds so slowly that too little of each lease is left to hold the VIP.
     SlowConsul,
+    /// The hook `before-leader` has failed, for this reason.
+    HookFailed(String),
 }
 
 impl fmt::Display for Blocker {
@@ -101,6 +103,7 @@ impl Sentence for Blocker {
                 "IPv6 is disabled on the interface (disable_ipv6=1); run `vip-elector doctor` for \
                  the command to enable it",
             ),
+            Self::HookFailed(why) => write!(f, "before-leader failed: {why}"),
             Self::SlowConsul => write!(
                 f,
                 "{store} responds too slowly for this lock-delay; find out why {store} is slow, \

@@ -11,6 +11,7 @@ use std::hash::{Hash, Hasher};
 use std::time::Duration;
 
 use vip_core::election::call::{Call, Change, VotersChange};
+use vip_core::election::hook::Hook;
 use vip_core::election::lock::LockState;
 use vip_core::election::machine::Action;
 use vip_core::election::peer::Message;
@@ -116,6 +117,8 @@ impl Digest {
             Action::Probe { is_urgent } => self.put((6, is_urgent)),
             Action::ProbeForHolder { hosts, last } => self.put((7, hosts, last.is_some())),
             Action::CheckAddress => self.put(8),
+            Action::RunHook { op, hook } => self.put((10, op.0, *hook == Hook::BeforeLeader)),
+            Action::KillHook => self.put(11),
             Action::ProbeNewAddresses {
                 addresses,
                 is_urgent,

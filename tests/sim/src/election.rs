@@ -74,6 +74,8 @@ pub struct Election {
     pub waits: Vec<Wait>,
     /// The newest report of the VIP task, if the driver has not handled it yet.
     pub report: Option<VipReport>,
+    /// The result of a hook, if the driver has not handled it yet.
+    pub hook_result: Option<(OpId, Result<(), String>)>,
     /// The newest health of the host, if the driver has not handled it yet.
     pub health: Option<Health>,
     /// Datagrams that the driver has not handled yet: when each arrived, from which host, and its
@@ -296,6 +298,7 @@ impl Election {
             waits: Vec::new(),
             report: None,
             health: None,
+            hook_result: None,
             datagrams: VecDeque::new(),
             vouched: VecDeque::new(),
             answered: None,

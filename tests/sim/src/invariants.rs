@@ -45,6 +45,9 @@
 //! - No host that knows of a pause takes the lock from the paused leader, or steps down for its
 //!   health or a better host, unless an operator asks for a move. If all hosts know of the pause,
 //!   the VIP does not move, and the paused leader answers even while it is unhealthy.
+//! - No leader adds the VIP before `before-leader` has succeeded in its tenure. No `before-leader`
+//!   starts while another host runs `before-standby` within its lease, unless the store has lost
+//!   data or the lock-delays differ. Time in which a hook runs is excused as an outage.
 //! - A fault in one of several groups costs no other group its leader. At the end, every live
 //!   session is used by a group, and every locked key is held by a session of its own group.
 //!

@@ -7,6 +7,7 @@ mod direct;
 mod edits;
 mod etcd;
 mod filters;
+mod hooks;
 mod mix;
 mod moves;
 mod neighbours;
@@ -25,6 +26,7 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use fastrand::Rng;
+use vip_core::election::hook::ConfiguredHooks;
 use vip_core::election::lease::{
     DIRECT_LOCK_DELAY, KERNEL_LATENESS, LONGEST_DIRECT_LOCK_DELAY, LeaseParams, MIN_HEARTBEATS,
     MISSED_HEARTBEATS,
@@ -117,6 +119,8 @@ pub struct Surroundings {
     /// Whether all faults happen during one pause that all hosts know of. The network then loses
     /// nothing by itself, and the VIP must not move unless an operator asks for that.
     pub is_maintenance: bool,
+    /// The hooks that all hosts have.
+    pub hooks: ConfiguredHooks,
 }
 
 /// The configuration of one host.
@@ -277,6 +281,8 @@ impl Schedule {
         match feature {
             OperatorFeature::Pause if !several && seed % 3 == 2 => pauses::maintenance(store, seed),
             OperatorFeature::Pause => pauses::add(base),
+            OperatorFeature::Hooks if seed % 5 == 4 => hooks::add(pauses::add(base)),
+            OperatorFeature::Hooks => hooks::add(base),
         }
     }
 

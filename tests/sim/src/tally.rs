@@ -28,7 +28,7 @@ macro_rules! inputs {
 inputs! {
     DeadlineReached, Completed, Vip, Remembered, Heard, Vouched, Neighbours, Probed, HolderAnswer,
     Looked, Reachability, Moved, Health, Withdraw, Stop, Turn, Fence, DelegatedVouch, Listened,
-    NewAddressesProbed, AddressLost, VipManager
+    NewAddressesProbed, AddressLost, VipManager, HookEnded
 }
 
 impl Given {
@@ -58,6 +58,7 @@ impl Given {
             Event::Moved(None) => Self::AddressLost,
             Event::Health(_) => Self::Health,
             Event::VipManager(_) => Self::VipManager,
+            Event::HookEnded { .. } => Self::HookEnded,
             Event::Withdraw => Self::Withdraw,
             Event::Stop => Self::Stop,
             Event::Permit => Self::Turn,

@@ -18,6 +18,7 @@ mod filtered_vip;
 mod first_leader;
 mod groups;
 mod holder_probes;
+mod hooks;
 mod leader_address;
 mod lists;
 mod lone_leader;
@@ -103,6 +104,9 @@ pub struct RunOptions {
 pub enum OperatorFeature {
     /// An operator pauses and unpauses the group.
     Pause,
+    /// The hosts have `before-leader` and `before-standby`. Some of these schedules have pauses
+    /// too.
+    Hooks,
 }
 
 /// Selects which violations fail a simulation.
@@ -193,6 +197,8 @@ impl Simulation for RunOptions {
         match (self.feature, self.has_several_groups) {
             (Some(OperatorFeature::Pause), false) => Some("--pause"),
             (Some(OperatorFeature::Pause), true) => Some("--pause --many"),
+            (Some(OperatorFeature::Hooks), false) => Some("--hooks"),
+            (Some(OperatorFeature::Hooks), true) => Some("--hooks --many"),
             (None, true) => Some("--many"),
             (None, false) => self.looks_ahead.then_some("--looks-ahead"),
         }
@@ -438,6 +444,7 @@ impl<'a> World<'a> {
                 self.rebind(host);
                 self.pump(host);
             }
+            Event::HookEnds { seat, number } => self.end_hook(seat, number),
             Event::Reload { host } => self.reload(host),
             Event::GroupTooLong { seat, id } => self.group_too_long(seat, id),
         }

@@ -9,6 +9,7 @@ mod candidates;
 mod cut_off;
 mod fitness;
 mod guard;
+pub(super) mod hooks;
 mod lock;
 mod pause;
 mod peers;
@@ -27,6 +28,7 @@ use super::heartbeats::sender::HeartbeatSender;
 use super::host::departure::Departure;
 use super::host::flap_damping::FlapDamping;
 use super::host::health::HostHealth;
+use super::host::hooks::Hooks;
 use super::host::identity::Identity;
 use super::host::vip::Vip;
 use super::host::vip_manager::VipManager;
@@ -36,6 +38,7 @@ use super::probes::new_addresses::NewAddressWait;
 use super::probes::old_holder::OldHolder;
 use super::probes::reachability::AddressReachability;
 use super::status_notes::StatusNotes;
+use super::step_down::StepDown;
 use super::store_state::group::Group;
 use super::store_state::history::History;
 use super::store_state::liveness::Liveness;
@@ -66,6 +69,9 @@ pub(crate) struct MachineContext {
     pub(super) flaps: FlapDamping,
     pub(super) vip: Vip,
     pub(super) vip_manager: VipManager,
+    pub(super) hooks: Hooks,
+    /// The step-down that this leader has begun, while it waits for a hook.
+    pub(super) leaving: Option<StepDown>,
 
     // The store
     pub(super) group: Group,
@@ -114,6 +120,8 @@ impl MachineContext {
                     .then(|| params.first_desired_state()),
             ),
             vip_manager: VipManager::default(),
+            hooks: Hooks::new(params.options.hooks, params.lease_params),
+            leaving: None,
             group: Group::default(),
             history: History::default(),
             pause: PauseView::new(params.options.may_be_paused),

@@ -1,5 +1,6 @@
 //! Pure: the events that go into the election state machine, and the actions that come out of it.
 
+use alloc::string::String;
 use alloc::vec::Vec;
 use core::net::{IpAddr, SocketAddr};
 use core::time::Duration;
@@ -9,6 +10,7 @@ use super::probes::new_addresses::ProbeReply;
 use crate::election::call::{Answer, Call, Failure, OpId};
 use crate::election::candidate::Contact;
 use crate::election::health::Health;
+use crate::election::hook::Hook;
 use crate::election::peer::{Datagram, Neighbours, Reachability, VoterAnswer};
 use crate::election::session::SessionId;
 use crate::election::session_record::SessionRecord;
@@ -105,6 +107,13 @@ pub enum Event {
     Health(Health),
     /// The state of this host's vip-manager has changed.
     VipManager(VipManagerState),
+    /// The command of [`Action::RunHook`] has exited, has timed out, or was killed.
+    HookEnded {
+        /// The id from [`Action::RunHook`].
+        op: OpId,
+        /// Why the hook has failed, as a phrase for the operator, such as "exit status 1".
+        result: Result<(), String>,
+    },
     /// The process is about to shut down, and [`Event::Stop`] will follow. The host stops being a
     /// candidate now, but keeps answering heartbeats, because the leader's lease may depend on its
     /// replies.
@@ -206,6 +215,17 @@ pub enum Action {
     /// Check whether vip-manager still has the VIP on this host, and report the result with
     /// [`Event::AddressChecked`].
     CheckAddress,
+    /// Start this hook at once, and kill it after `hook-timeout`. However it ends, report that with
+    /// [`Event::HookEnded`]. The leader has no VIP until then, and starts no other hook.
+    RunHook {
+        /// The ID of this run. Pass it back in `Event::HookEnded`.
+        op: OpId,
+        /// The hook.
+        hook: Hook,
+    },
+    /// Kill the running hook and its child processes at once. Its end must still be reported with
+    /// [`Event::HookEnded`].
+    KillHook,
 }
 
 /// Why [`Machine::step`](super::Machine::step) must be called at a deadline. In a trace, this shows

@@ -10,6 +10,7 @@ use core::time::Duration;
 use super::Action;
 use crate::election::call::{Call, OpId, Pending};
 use crate::election::candidate::Contact;
+use crate::election::hook::Hook;
 use crate::election::lease::LeaseParams;
 use crate::election::peer::Datagram;
 use crate::election::rules::Rule;
@@ -56,6 +57,13 @@ impl Outbox {
             op,
             record: session_record,
         });
+        op
+    }
+
+    /// Queues a hook for the driver to start.
+    pub(super) fn run_hook(&mut self, hook: Hook) -> OpId {
+        let op = self.next_op();
+        self.actions.push(Action::RunHook { op, hook });
         op
     }
 

@@ -10,6 +10,7 @@ use super::probes::reachability::GiveUp;
 use super::times::MISSED_BEATS;
 use crate::election::candidate::{AddressesId, Candidate, Contact};
 use crate::election::health::Health;
+use crate::election::hook::ConfiguredHooks;
 use crate::election::lease::LeaseParams;
 use crate::election::lock::ConfirmedLock;
 use crate::election::pacing::Pacing;
@@ -94,6 +95,8 @@ pub struct Options {
     /// Whether the group may be paused, for example because the previous process knew of a pause. A
     /// leader then reads the group's keys before it steps down for a failed health check.
     pub may_be_paused: bool,
+    /// The hooks for which a move of the VIP waits.
+    pub hooks: ConfiguredHooks,
 }
 
 impl Default for Options {
@@ -117,6 +120,7 @@ impl Default for Options {
             gives_up: GiveUp::IfLost,
             health: Health::Good,
             may_be_paused: false,
+            hooks: ConfiguredHooks::default(),
         }
     }
 }

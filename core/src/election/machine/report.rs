@@ -62,6 +62,7 @@ impl Machine {
             overwritten: notes.overwritten,
             health: core.fitness(),
             drained: core.is_drained(),
+            hook: core.hooks.current(),
             pause: core.pause_status(),
             candidate: session.is_some_and(|session| session.candidacy.registered)
                 && !core.params.options.witness,

@@ -2,7 +2,7 @@
 //!
 //! The reasons fall into three classes:
 //!
-//! - *Forced*: this host cannot go on, because of a conflict, a stop or a blocker.
+//! - *Forced*: this host cannot go on, because of a conflict, a stop, a failed hook or a blocker.
 //! - *Requested*: an operator has asked for a move, with a drain or a switchover.
 //! - *Automatic*: another host would serve better, because of health, priority or an unreachable
 //!   VIP. A pause suspends these reasons.
@@ -16,6 +16,7 @@ use crate::election::candidate::{Candidate, Request};
 use crate::election::health::Health;
 use crate::election::session::SessionId;
 use crate::election::status::StepDownReason;
+use crate::election::target::Blocker;
 use crate::election::time::Timestamp;
 
 /// A leader's decision to step down.
@@ -105,6 +106,8 @@ fn forced(core: &MachineContext) -> Option<StepDownReason> {
         Some(conflict_reason(conflicting_host))
     } else if core.departure.is_stopping() {
         Some(StepDownReason::Stopping)
+    } else if let Some(why) = core.hooks.failure() {
+        Some(StepDownReason::Blocked(Blocker::HookFailed(why.into())))
     } else {
         core.blocker().cloned().map(StepDownReason::Blocked)
     }

@@ -14,6 +14,7 @@ mod first_leader;
 pub(super) mod fixtures;
 mod flap_damping;
 mod group_watch;
+mod hooks;
 mod large;
 mod lists;
 mod lock_delay;

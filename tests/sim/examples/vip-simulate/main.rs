@@ -59,6 +59,9 @@ struct Arguments {
     /// Simulate an operator who pauses and unpauses groups
     #[arg(long, conflicts_with_all = ["follow", "companion", "looks_ahead", "rules"])]
     pause: bool,
+    /// Simulate hosts that have before-leader and before-standby
+    #[arg(long, conflicts_with_all = ["follow", "companion", "looks_ahead", "rules", "pause"])]
+    hooks: bool,
     /// Let each process look at the lock some time before its group runs, as one with many groups does
     #[arg(long, conflicts_with = "many")]
     looks_ahead: bool,
@@ -111,6 +114,8 @@ fn run(arguments: &Arguments) -> anyhow::Result<bool> {
     }
     let (feature, own_rules): (_, &[_]) = if arguments.pause {
         (Some(OperatorFeature::Pause), &rules::election::PAUSE)
+    } else if arguments.hooks {
+        (Some(OperatorFeature::Hooks), &rules::election::HOOKS)
     } else {
         (None, &[])
     };

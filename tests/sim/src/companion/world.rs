@@ -354,6 +354,7 @@ impl World<'_> {
                     self.hosts[host].record = Some(note);
                     Input::Remembered { op, kept: true }
                 }
+                Action::RunHook { .. } | Action::KillHook => unreachable!("hooks need manage-vip"),
                 Action::CheckAddress => {
                     let is_seen = self.hosts[host].vip_since.is_some();
                     let stays_for = is_seen.then_some(REMOVAL_TIME);

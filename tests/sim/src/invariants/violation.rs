@@ -97,6 +97,17 @@ pub enum Violation {
     PausedLeaderLeft(usize),
     /// The VIP moved to this host during a pause, without an operator's request.
     MovedInPause(usize),
+    /// This leader wants the VIP, although `before-leader` has not succeeded in this tenure.
+    VipBeforeHook(usize),
+    /// This host started `before-leader` while another host, whose lease had not ended, ran
+    /// `before-standby`.
+    HooksOverlap(usize),
+    /// This host started a hook without a lease, or while it had the VIP or another hook.
+    HookStartedEarly(usize),
+    /// This host's daemon lets a hook run on after the end of its lease.
+    HookOutlivesLease(usize),
+    /// This healthy leader carried out a switchover although `before-standby` had failed.
+    MoveAfterFailedHook(usize),
     /// A violation in the group with this number, in a schedule with several groups.
     InGroup(usize, Box<Self>),
 }
@@ -132,6 +143,11 @@ impl Violation {
             Self::PauseIgnored(_) => "lock taken from a paused leader",
             Self::PausedLeaderLeft(_) => "a paused leader stepped down",
             Self::MovedInPause(_) => "a move during a pause",
+            Self::VipBeforeHook(_) => "a VIP before its hook",
+            Self::HooksOverlap(_) => "hooks of two hosts overlap",
+            Self::HookStartedEarly(_) => "a hook started too early",
+            Self::HookOutlivesLease(_) => "a hook outlives its lease",
+            Self::MoveAfterFailedHook(_) => "a move after a failed hook",
             Self::Idle(_) => "a session that nobody uses",
             Self::LockedByUnusedSession(_) => "a key locked for nobody",
             Self::TooManyRequests(..) => "too many requests under way",
@@ -211,6 +227,11 @@ impl fmt::Display for Violation {
             Self::LostToBusyKernel(host)
             | Self::TakenAddressAdded(host)
             | Self::EarlyReclaim(host)
+            | Self::VipBeforeHook(host)
+            | Self::HooksOverlap(host)
+            | Self::HookStartedEarly(host)
+            | Self::HookOutlivesLease(host)
+            | Self::MoveAfterFailedHook(host)
             | Self::PauseIgnored(host)
             | Self::PausedLeaderLeft(host)
             | Self::MovedInPause(host)

@@ -28,6 +28,17 @@ pub const PAUSE: [Rule; 6] = [
     Rule::PauseIsReadFirst,
 ];
 
+/// The rules that apply only with `before-leader` or `before-standby`.
+pub const HOOKS: [Rule; 7] = [
+    Rule::VipWaitsForHook,
+    Rule::EachTenureRunsHook,
+    Rule::HookWaitsForVipRemoval,
+    Rule::HookEndsWithLease,
+    Rule::LockWaitsForHook,
+    Rule::FailedHookCancelsMove,
+    Rule::CancelledMoveRunsHook,
+];
+
 /// All other rules about a single group.
 pub const ALL: [Rule; 57] = [
     Rule::LeaseWithinLockDelay,
@@ -163,5 +174,12 @@ pub const fn text(rule: Rule) -> &'static str {
         Rule::PausePreventsHandover => "a paused leader hands over only on request",
         Rule::PauseFollowsLeader => "each leader records itself in the pause",
         Rule::PauseIsReadFirst => "a restarted leader reads the pause first",
+        Rule::VipWaitsForHook => "the VIP waits for before-leader",
+        Rule::EachTenureRunsHook => "each tenure runs before-leader",
+        Rule::HookWaitsForVipRemoval => "a hook starts after the VIP is off",
+        Rule::HookEndsWithLease => "a hook is killed when the lease ends",
+        Rule::LockWaitsForHook => "the lock passes on after before-standby",
+        Rule::FailedHookCancelsMove => "a failed before-standby cancels a planned move",
+        Rule::CancelledMoveRunsHook => "a cancelled move runs before-leader again",
     }
 }

@@ -29,6 +29,7 @@ impl World<'_> {
         self.record_call(seat, op, &call);
         self.check_head_start(seat, &call);
         self.check_paused_call(seat, &call);
+        self.check_move_after_hook(seat, &call);
         if let Call::Change(Change::Acquire { .. }) = call {
             self.check_first_wait(seat);
         } else if let Call::Change(Change::MarkAbandoned {

@@ -104,6 +104,12 @@ impl World<'_> {
     }
 
     fn excuse_for_outage(&self, seat: Seat) -> Option<&'static str> {
+        if self
+            .seats_of(seat.group)
+            .any(|seat| self.hosts[seat].hooks.ran_lately(self.now))
+        {
+            return Some("outages: a hook");
+        }
         let holder = self.cluster.newest().holder(self.key(seat));
         let holder = holder.and_then(|session| self.sessions.owner(&session));
         if holder.is_some_and(|host| {

@@ -155,6 +155,8 @@ impl World<'_> {
                 input
             } else if let Some(contact) = election.new_contact.take() {
                 Input::Moved(contact)
+            } else if let Some((op, result)) = election.hook_result.take() {
+                Input::HookEnded { op, result }
             } else if let Some(health) = election.health.take() {
                 Input::Health(health)
             } else if let Some(report) = election.report.take() {
@@ -200,6 +202,7 @@ impl World<'_> {
             digest.election_step(self.now, seat, &actions, desired, deadline);
         }
         self.vouch_for_itself(seat);
+        self.record_lease_for_hooks(seat);
         for action in actions {
             match action {
                 Action::Call { op, call, timeout } => self.call(seat, op, call, timeout),
@@ -209,6 +212,8 @@ impl World<'_> {
                     self.probe_new_addresses(seat, is_urgent)
                 }
                 Action::Probe { .. } => self.send_probe(seat),
+                Action::RunHook { op, hook } => self.run_hook(seat, op, hook),
+                Action::KillHook => self.kill_hook(seat),
                 Action::CheckAddress => unreachable!("no simulated host runs vip-manager"),
                 Action::ProbeNeighbours { leader, within } => {
                     self.probe_neighbours(seat, leader, within)
@@ -239,6 +244,11 @@ impl World<'_> {
             let before = std::mem::replace(&mut election.task.desired, desired);
             election.task.has_update = true;
             match (leads(before), leads(desired)) {
+                // With hooks, a tenure is longer than the time for which the VIP is wanted.
+                (false, true) if self.has_hooks() => {
+                    self.check_hook_before_vip(seat, before.target)
+                }
+                (true, false) if self.has_hooks() => {}
                 (false, true) => self.begin_tenure(seat),
                 (true, false) => self.end_tenure(seat),
                 // A restarted leader may step down in the step in which it begins to lead.
@@ -253,7 +263,7 @@ impl World<'_> {
         }
     }
 
-    fn begin_tenure(&mut self, seat: Seat) {
+    pub(super) fn begin_tenure(&mut self, seat: Seat) {
         self.tally.saw("leaderships");
         self.trace
             .log(self.now, Who::Seat(seat), || "LEADS".to_owned());
@@ -278,7 +288,7 @@ impl World<'_> {
         }
     }
 
-    fn end_tenure(&mut self, seat: Seat) {
+    pub(super) fn end_tenure(&mut self, seat: Seat) {
         self.trace
             .log(self.now, Who::Seat(seat), || "leads no longer".to_owned());
         self.hosts[seat].led_until = self.now;

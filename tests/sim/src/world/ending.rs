@@ -26,6 +26,7 @@ impl World<'_> {
         }
         let bound = recovery_bound(longest, self.schedule.silence())
             + self.longest_first_wait()
+            + self.longest_hook_wait()
             + self.longest_new_wait();
         let is_late = since > bound + stays;
         let mut recovery = Duration::ZERO;

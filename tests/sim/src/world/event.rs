@@ -130,6 +130,8 @@ pub(super) enum Event {
     Tidy,
     /// A host that lost its own IP address for datagrams gets a new one.
     AddressBack { host: usize },
+    /// The run of a hook with this number ends, unless it already has.
+    HookEnds { seat: Seat, number: u64 },
     /// A daemon starts and stops groups to match its configuration.
     Reload { host: usize },
     /// The stop of one group may have taken too long.

@@ -149,6 +149,7 @@ impl World<'_> {
             hides_copy: self.game.broken_in_model == Some(ModelRule::NoHandoverBesideCopy),
         };
         seat_state.election = Some(election);
+        self.inherit_hooks(seat);
         self.apply_desired_state(seat);
         self.do_all(seat, actions);
         self.schedule_vip_task(seat, Duration::ZERO);
@@ -178,6 +179,7 @@ impl World<'_> {
                 false => self.fitness(seat),
             },
             may_be_paused: self.hosts[seat].knew_pause,
+            hooks: self.schedule.surroundings.hooks,
             ..Options::default()
         }
     }

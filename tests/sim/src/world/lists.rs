@@ -127,6 +127,7 @@ impl World<'_> {
             .target
         {
             VipTarget::HeldUntil(lease) => Some(lease),
+            VipTarget::Absent | VipTarget::Kept if self.has_hooks() => self.lease_in_status(seat),
             VipTarget::Absent | VipTarget::Kept => None,
         }
     }

@@ -132,7 +132,8 @@ impl World<'_> {
         let knows = status.pause.is_some()
             || self.schedule.surroundings.is_maintenance && self.paused_group(seat.group).is_some();
         // Consul itself refuses a session to a host whose check is critical.
-        if is_automatic && knows && status.phase != Phase::Joining {
+        // With hooks, the step-down may have begun before the pause.
+        if is_automatic && knows && status.phase != Phase::Joining && !self.has_hooks() {
             self.violate(seat.group, Violation::PausedLeaderLeft(seat.host));
         }
     }

@@ -16,6 +16,7 @@ use super::check::Check;
 use super::clients::Outage;
 use super::filtered_vip::VipFilter;
 use super::holder_probes::Sight;
+use super::hooks::HookState;
 use super::lists::SentList;
 use super::lone_leader::LeaderOnlyState;
 use super::pause::Pauses;
@@ -129,6 +130,7 @@ pub(super) struct SeatState {
     pub(super) unfit: u32,
     pub(super) preferred_check: PreferredCheck,
     pub(super) filter: VipFilter,
+    pub(super) hooks: HookState,
     /// When the host was drained, if it still is.
     pub(super) drained: Option<Duration>,
     /// Whether a daemon of the host knew of a pause when it ended.

@@ -6,6 +6,7 @@ use std::time::Duration;
 use vip_store::entries;
 
 use super::groups::ADDRESS;
+use super::hooks::HookState;
 use super::unknown_hosts::UNKNOWN_HOST;
 use super::{Event, World};
 use crate::fault::{Fault, Record, Symptom, Target, Ways};
@@ -344,6 +345,7 @@ impl World<'_> {
         self.free_locks(host, Duration::MAX);
         for seat in &mut self.hosts[host].seats {
             seat.kernel.remove();
+            seat.hooks = HookState::default();
         }
         self.take_down(host, in_order);
     }

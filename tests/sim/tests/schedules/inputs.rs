@@ -9,7 +9,7 @@ use vip_sim::simulation::Simulation;
 use vip_sim::sweep::sweep;
 use vip_sim::tally::{Given, Tally};
 use vip_sim::trace::Trace;
-use vip_sim::world::RunOptions;
+use vip_sim::world::{OperatorFeature, RunOptions};
 
 #[test]
 fn random_simulations_cover_all_state_machine_inputs_that_lack_a_dedicated_test() {
@@ -19,6 +19,11 @@ fn random_simulations_cover_all_state_machine_inputs_that_lack_a_dedicated_test(
     };
     let mut tally = sweep(0..200, RunOptions::default(), 1).tally;
     tally.add(&sweep(0..50, several, 1).tally);
+    let hooks = RunOptions {
+        feature: Some(OperatorFeature::Hooks),
+        ..RunOptions::default()
+    };
+    tally.add(&sweep(0..1, hooks, 1).tally);
     let missing = Given::ALL
         .iter()
         .copied()

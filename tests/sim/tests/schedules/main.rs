@@ -15,6 +15,7 @@ use crate::violations::assert_no_violation;
 
 mod companion;
 mod filtered_vip;
+mod hooks;
 mod inputs;
 mod pause;
 mod regressions;

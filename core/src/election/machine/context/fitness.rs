@@ -48,9 +48,13 @@ impl MachineContext {
 
     /// Returns whether this leader should hand over as soon as a healthy host is available: either
     /// it is drained, or the last passing result of its health check is too old.
+    ///
+    /// Returns `false` while the leader waits for a hook, because the peers must keep extending its
+    /// lease until then.
     pub(crate) fn should_step_down(&self) -> bool {
         (*self.health.checks() == Health::Stale && !self.stays_for_pause()
             || self.is_drained() && !self.departure.wants_permit())
+            && self.leaving.is_none()
             && self.params.lease_params.keeps(Rule::StaleLeaderStepsDown)
     }
 
@@ -102,13 +106,13 @@ impl MachineContext {
         self.params.options.probes && !self.params.lease_params.is_managed()
     }
 
-    /// Returns whether a step-down for `reason` is cancelled if the separate vip-manager daemon
-    /// fails to remove the VIP from this host. Only a planned move is cancelled: a drain, a
-    /// switchover, a preemption, or a handover because the VIP seemed to be absent.
+    /// Returns whether a step-down for `reason` is a planned move: a drain, a switchover, a
+    /// preemption, or a handover because the VIP seemed to be absent. Only such a move is cancelled
+    /// if vip-manager fails to remove the VIP, or if `before-standby` fails.
     ///
     /// A leader whose health check fails always steps down, even if it is also drained or asked to
     /// switch over, unless the group is paused.
-    pub(crate) fn may_refuse(&self, reason: &StepDownReason) -> bool {
+    pub(crate) fn is_planned(&self, reason: &StepDownReason) -> bool {
         let is_planned = matches!(
             reason,
             StepDownReason::Drained
@@ -120,9 +124,6 @@ impl MachineContext {
             Health::Good | Health::Unknown | Health::Drained => true,
             Health::Bad(_) | Health::Stale | Health::Failing { .. } => false,
         };
-        is_planned
-            && (is_healthy || self.stays_for_pause())
-            && self.is_alongside_vip_manager()
-            && self.keeps(Rule::RemainingVipRefusesMove)
+        is_planned && (is_healthy || self.stays_for_pause())
     }
 }

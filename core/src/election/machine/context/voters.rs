@@ -5,6 +5,7 @@
 //! ended.
 
 use super::MachineContext;
+use super::hooks::Leave;
 use crate::election::candidate::Candidate;
 use crate::election::lease::LeaseParams;
 use crate::election::machine::step_down::{Ability, StepDown};
@@ -134,7 +135,29 @@ impl MachineContext {
         sessionless.is_vouched = !self.voter_support.misses_voter(now, &self.params, address);
         if !sessionless.tenure.lease().is_live(now) {
             self.end_sessionless_tenure(now, StepDownReason::LeaseExpired);
-        } else if let Some(step_down) = StepDown::decide(self, now, Ability::GiveUpVip) {
+            return;
+        }
+        let step_down = StepDown::decide(self, now, Ability::GiveUpVip);
+        if self.leaving.is_some() {
+            match self.finish_leaving(step_down, false) {
+                Some(Leave::Proceed(step_down)) => {
+                    self.end_sessionless_tenure(now, step_down.reason)
+                }
+                Some(Leave::Cancelled(reason)) => self.notes.refused_move = Some(reason),
+                None => {}
+            }
+        } else if let Some(step_down) = step_down {
+            self.step_down_without_session(now, step_down.reason);
+        }
+    }
+
+    /// Makes a leader whose session has ended step down, as soon as its hooks allow. Does nothing
+    /// for any other host.
+    pub(crate) fn step_down_without_session(&mut self, now: Timestamp, reason: StepDownReason) {
+        if self.sessionless.is_some()
+            && self.leaving.is_none()
+            && let Some(step_down) = self.begin_leaving(now, StepDown::to_any_host(reason))
+        {
             self.end_sessionless_tenure(now, step_down.reason);
         }
     }

@@ -86,6 +86,14 @@ impl Vip {
         self.report().is_some_and(|report| report.held)
     }
 
+    /// Returns whether the VIP that the previous process added has been up ever since.
+    pub(crate) fn is_inherited(&self) -> bool {
+        self.is_held()
+            && self
+                .desired
+                .is_some_and(|desired| desired.target == VipTarget::Kept)
+    }
+
     /// Returns whether the VIP is supposed to be off this host, and its removal has been confirmed.
     /// A confirmation from before the last change of the desired state does not count. Always
     /// `true` if this daemon does not manage the VIP.

@@ -85,6 +85,8 @@ pub(crate) struct AddressReachability {
     /// after the VIP has already moved for that reason, so that it does not circle between the
     /// hosts.
     may_give_up: bool,
+    /// When this leader last held the VIP back for a hook.
+    withheld_at: Option<Timestamp>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -244,6 +246,17 @@ impl AddressReachability {
         self.may_give_up |= answers_since.is_some_and(|since| now >= since + SETTLED);
     }
 
+    /// Disregards a silence of the last leader's VIP that was too short to have caused a handover.
+    /// Call this before `begin_tenure` if that leader has probably removed the VIP itself, to run
+    /// `before-standby`.
+    pub(crate) fn excuse_short_silence(&mut self, now: Timestamp) {
+        if let Some((_, found)) = &mut self.found
+            && matches!(*found, Reachability::SilentSince(since) if now < since + HAND_OVER_AFTER)
+        {
+            *found = Reachability::Answers;
+        }
+    }
+
     /// Called when this host becomes leader. Discards the standbys' old reports on whether they can
     /// reach the VIP, and remembers whether this host could reach the VIP on the previous leader.
     pub(crate) fn begin_tenure(&mut self) {
@@ -317,6 +330,12 @@ impl AddressReachability {
         is_same_leader.then_some(*found == Reachability::Answers)
     }
 
+    /// Records that this leader holds the VIP back for a hook, so that the VIP's silence up to
+    /// `now` is no reason to hand over.
+    pub(crate) const fn withhold_vip(&mut self, now: Timestamp) {
+        self.withheld_at = Some(now);
+    }
+
     /// Returns whether this leader should hand over because its VIP is unreachable. All standbys
     /// that report must have failed to reach the VIP for at least `HAND_OVER_AFTER`.
     pub(crate) fn should_give_up(&self, now: Timestamp, when: GiveUp) -> bool {
@@ -325,8 +344,10 @@ impl AddressReachability {
             GiveUp::IfLost => self.reported.values().all(|report| report.shows_loss(now)),
             GiveUp::IfSilent => true,
         };
-        let is_long =
-            |since| now >= since + HAND_OVER_AFTER && now >= self.reported_since + REPORT_WINDOW;
+        let is_long = |since: Timestamp| {
+            now >= since.max(self.withheld_at.unwrap_or(since)) + HAND_OVER_AFTER
+                && now >= self.reported_since + REPORT_WINDOW
+        };
         is_wanted && self.may_give_up && self.silent_since().is_some_and(is_long)
     }
 

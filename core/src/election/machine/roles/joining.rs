@@ -171,7 +171,10 @@ impl Joining {
             Err(failure) if failure.kind.is_about_check() => {
                 if let FailureKind::CheckCritical | FailureKind::CheckRemoved = failure.kind {
                     // The service behind the VIP has failed or was stopped.
-                    core.end_sessionless_tenure(now, StepDownReason::Unhealthy((&failure).into()));
+                    core.step_down_without_session(
+                        now,
+                        StepDownReason::Unhealthy((&failure).into()),
+                    );
                 }
                 if let FailureKind::CheckMissing | FailureKind::CheckRemoved = failure.kind {
                     // The liveness check may be missing too, because Consul reports only the first

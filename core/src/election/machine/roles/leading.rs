@@ -93,7 +93,7 @@ impl Leading {
         // a successor after every read of the lock and every heartbeat.
         let challenged_at =
             challenged_at.filter(|_| !core.departure.wants_permit() && !core.health.is_failing());
-        let is_moving = self.moves.is_pending() || self.moves.is_drain_paused();
+        let is_moving = self.is_busy(core) || self.moves.is_drain_paused();
         let challenged_at = challenged_at.filter(|_| !is_moving && !core.stays_for_pause());
         into.extend(self.moves.deadline());
         // A handover cannot happen while the store is unreachable, so its deadline may be long

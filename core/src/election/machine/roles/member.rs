@@ -120,7 +120,10 @@ impl Member {
         self.watches.deadlines(into);
         into.extend(self.group_watch.deadline(core));
         into.extend(self.entry.deadline(core, session));
-        into.extend(self.pause_record.deadline(core, self.serving(session)));
+        into.extend(
+            self.pause_record
+                .deadline(core, self.serving(core, session)),
+        );
         if let Some(standby) = self.standby() {
             standby.deadlines(core, session.map(|session| &session.id), into);
         }
@@ -196,13 +199,18 @@ impl Member {
             session.candidacy.send(core, now, &session.id);
         }
         self.entry.send(core, now, session.as_deref());
-        let serving = self.serving(session.as_deref());
+        let serving = self.serving(core, session.as_deref());
         self.pause_record.send(core, now, serving);
     }
 
-    /// Returns the ID of `session` if this host leads with it.
-    fn serving<'a>(&self, session: Option<&'a Session>) -> Option<&'a SessionId> {
-        self.leading().and(session).map(|session| &session.id)
+    /// Returns the ID of `session` if this host leads with it, and no hook holds the VIP back.
+    fn serving<'a>(
+        &self,
+        core: &MachineContext,
+        session: Option<&'a Session>,
+    ) -> Option<&'a SessionId> {
+        let serves = self.leading().is_some() && core.hooks.allow_vip();
+        session.filter(|_| serves).map(|session| &session.id)
     }
 
     pub(crate) fn next_state(
@@ -318,6 +326,9 @@ impl Member {
         match next? {
             Next::Seen(index) => self.watches.confirmed(index),
             Next::Lead(leading) => {
+                if core.params.options.hooks.before_standby {
+                    core.reachability.excuse_short_silence(now);
+                }
                 core.reachability.begin_tenure();
                 core.old_holder.begin_tenure();
                 core.vouching.begin_tenure();

@@ -145,11 +145,22 @@ impl PlannedMoves {
             pending.step_down.plan.has_vacated = true;
             return None;
         }
+        self.pause_preemption(now);
+        self.drain_retry_at = core.is_drained().then(|| now + DRAIN_RETRY_DELAY);
+        self.pending.take().map(|refused| refused.step_down.reason)
+    }
+
+    /// Delays the next drain or preemption after `before-standby` has cancelled a move. Each
+    /// attempt interrupts the VIP, so the delay grows for a drain too.
+    pub(crate) fn record_failed_hook(&mut self, core: &MachineContext, now: Timestamp) {
+        self.pause_preemption(now);
+        self.drain_retry_at = core.is_drained().then(|| self.preemptible_from());
+    }
+
+    fn pause_preemption(&mut self, now: Timestamp) {
         let pause = self
             .preemption_pause
             .map_or(FIRST_HOLD_DOWN, |(_, pause)| (pause * 2).min(MAX_HOLD_DOWN));
         self.preemption_pause = Some((now, pause));
-        self.drain_retry_at = core.is_drained().then(|| now + DRAIN_RETRY_DELAY);
-        self.pending.take().map(|refused| refused.step_down.reason)
     }
 }

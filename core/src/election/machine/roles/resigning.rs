@@ -92,7 +92,8 @@ pub(crate) struct Resigning {
 
 #[derive(Debug)]
 enum Step {
-    /// Waiting, since this instant, for the kernel to confirm that the VIP is gone.
+    /// Waiting, since this instant, for the kernel to confirm that the VIP is gone, and for a
+    /// killed hook to end.
     AddressOff(Timestamp),
     /// Waiting until a file on disk marks the session as given up, so that no later process leads
     /// with it.
@@ -256,6 +257,7 @@ impl Resigning {
     ) -> Option<State> {
         let lease_params = core.params.lease_params;
         if let Step::AddressOff(_) = self.step
+            && !core.hooks.hold_lock()
             && (core.vip.is_off() || !lease_params.keeps(Rule::ReleaseAfterVipRemoved))
         {
             self.step = if lease_params.keeps(Rule::SpentSessionNeverLeads) {
@@ -325,7 +327,9 @@ impl Resigning {
         // it here. Otherwise release the lock, which makes the next leader probe the VIP first.
         let was_refused = matches!(
             core.departure.reason(),
-            Some(StepDownReason::Blocked(Blocker::Refused(_)))
+            Some(StepDownReason::Blocked(
+                Blocker::Refused(_) | Blocker::HookFailed(_)
+            ))
         );
         let has_held_vip =
             !was_refused && (self.led_since.is_some() || !core.probes_for_old_holder());

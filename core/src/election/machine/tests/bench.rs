@@ -12,6 +12,8 @@ use crate::election::rules::Rule;
 
 /// A machine under test, its clock, and its store requests that are in flight.
 pub(super) struct Bench {
+    /// The actions that have started or killed a hook, and that no test has taken yet.
+    pub(super) hooks: Vec<Action>,
     pub(super) machine: Machine,
     pub(super) now: Timestamp,
     pub(super) in_flight: Vec<(OpId, Call)>,
@@ -121,6 +123,7 @@ impl Bench {
             probe: None,
             new_address_probe: None,
             notes: Vec::new(),
+            hooks: Vec::new(),
             remembers: true,
         };
         bench.take(actions);
@@ -192,6 +195,7 @@ impl Bench {
                 Action::ProbeNewAddresses { is_urgent, .. } => {
                     self.new_address_probe = Some(is_urgent)
                 }
+                Action::RunHook { .. } | Action::KillHook => self.hooks.push(action),
                 Action::ProbeNeighbours { .. } => self.neighbour_probes += 1,
                 Action::Probe { .. } | Action::ProbeForHolder { .. } | Action::CheckAddress => {
                     self.probe = Some(action)

@@ -6,8 +6,11 @@ use super::{Leading, MAX_VIEW_AGE};
 use crate::election::candidate::Candidate;
 use crate::election::machine::MachineContext;
 use crate::election::machine::attempt::Attempt;
+use crate::election::machine::context::hooks::Leave;
 use crate::election::machine::step_down::{Ability, LockHolder, StepDown};
+use crate::election::rules::Rule;
 use crate::election::session::SessionId;
+use crate::election::status::StepDownReason;
 use crate::election::time::Timestamp;
 
 impl Leading {
@@ -15,7 +18,7 @@ impl Leading {
     ///
     /// Returns `None` if the leader has no reason to step down, or is waiting for a handover
     /// permit. Also returns `None` for a planned move that must first wait for vip-manager to
-    /// remove the VIP, and starts that wait.
+    /// remove the VIP, or for any step-down that must first wait for a hook, and starts that wait.
     pub(crate) fn resigns_now(
         &mut self,
         core: &mut MachineContext,
@@ -28,27 +31,47 @@ impl Leading {
             return Some(cleared);
         }
         self.moves.update_drain_pause(core, now);
-        let ability = match self.stands_on_voters(now) {
-            true => Ability::GiveUpVip,
-            false => Ability::HandOver(self.as_lock_holder(core, now, own)),
+        let can_hand_over = !self.stands_on_voters(now);
+        let ability = match can_hand_over {
+            true => Ability::HandOver(self.as_lock_holder(core, now, own)),
+            false => Ability::GiveUpVip,
         };
-        let step_down = StepDown::decide(core, now, ability)?;
-        let may_refuse = core.may_refuse(&step_down.reason);
-        // A handover is cancelled if vip-manager does not remove the VIP, and a drained leader then
-        // pauses before it tries again. Skip that pause for a new switchover request, because an
-        // operator is waiting for the outcome.
+        let step_down = StepDown::decide(core, now, ability);
+        if core.leaving.is_some() {
+            return match core.finish_leaving(step_down, can_hand_over)? {
+                Leave::Proceed(step_down) => Some(step_down),
+                Leave::Cancelled(reason) => {
+                    self.moves.record_failed_hook(core, now);
+                    self.report_cancelled_move(core, now, reason);
+                    None
+                }
+            };
+        }
+        let step_down = step_down?;
+        let is_planned = core.is_planned(&step_down.reason);
+        // After a cancelled handover, a drained leader pauses before it tries again. Skip that
+        // pause for a new switchover request, because an operator is waiting for the outcome.
         let is_paused = self.moves.is_drain_paused() && self.new_request(core).is_none();
-        if may_refuse && (self.moves.is_pending() || is_paused) {
+        if is_planned && (self.is_busy(core) || is_paused) {
             return None;
         }
         core.departure
             .take_permit(&core.params.pacing, self.is_confirmation_old(now))?;
-        if !may_refuse {
-            return Some(step_down);
+        if is_planned
+            && core.is_alongside_vip_manager()
+            && core.keeps(Rule::RemainingVipRefusesMove)
+        {
+            self.restore = None;
+            self.moves.begin(now, self.tenure.since(), step_down);
+            return None;
         }
-        self.restore = None;
-        self.moves.begin(now, self.tenure.since(), step_down);
-        None
+        core.begin_leaving(now, step_down)
+    }
+
+    /// Returns whether this leader waits for vip-manager or for a hook, and so starts no planned
+    /// move.
+    pub(super) fn is_busy(&self, core: &MachineContext) -> bool {
+        self.moves.is_pending() || core.hooks.current().is_some()
     }
 
     /// Handles [`Event::AddressChecked`](crate::election::machine::Event::AddressChecked). If
@@ -64,8 +87,18 @@ impl Leading {
         let Some(refused) = self.moves.address_checked(core, now, stays_for, is_seen) else {
             return;
         };
-        core.notes.refused_move = Some(refused);
         self.restore = Some(Attempt::Due(now));
+        self.report_cancelled_move(core, now, refused);
+    }
+
+    /// Shows a cancelled move in the status, and deletes its switchover request.
+    fn report_cancelled_move(
+        &mut self,
+        core: &mut MachineContext,
+        now: Timestamp,
+        reason: StepDownReason,
+    ) {
+        core.notes.refused_move = Some(reason);
         if let Some(request) = self.new_request(core) {
             self.dropping = Some((request.index, Some(Attempt::Due(now))));
         }

@@ -33,11 +33,11 @@ impl Leading {
         // Do not reject a request twice, and do not reject one that is still being handled:
         //
         // - The handover may be waiting for its turn among the process's groups.
-        // - The handover may be waiting for vip-manager to remove the VIP.
+        // - The handover may be waiting for vip-manager to remove the VIP, or for a hook.
         // - The request may be a warning of a store outage, for which this leader is still
         //   preparing.
         if core.departure.wants_permit()
-            || self.moves.is_pending()
+            || self.is_busy(core)
             || core.voter_support.is_unprepared_for(
                 request,
                 core.vouched_at(),

@@ -317,6 +317,7 @@ impl Standby {
             LockState::Abandoned { index, list, value }
                 if core.voters_of(*list).is_some()
                     && core.vip.is_off()
+                    && !core.hooks.hold_lock()
                     && !core.only_lock_names_paused_leader() =>
             {
                 // The voters that can lead go first.
