@@ -14,12 +14,22 @@ pub enum Hook {
     BeforeStandby,
 }
 
-impl fmt::Display for Hook {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
+impl Hook {
+    /// Both hooks.
+    pub const ALL: [Self; 2] = [Self::BeforeLeader, Self::BeforeStandby];
+
+    /// Returns the name of the option that sets the hook.
+    pub const fn name(self) -> &'static str {
+        match self {
             Self::BeforeLeader => "before-leader",
             Self::BeforeStandby => "before-standby",
-        })
+        }
+    }
+}
+
+impl fmt::Display for Hook {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.name())
     }
 }
 

@@ -250,6 +250,7 @@ impl Machine {
                 self.core.listener.record_delegated_vouch(at);
             }
             Observation::Listened { until } => self.core.listener.was_running(until),
+            Observation::Hooks(configured) => self.core.hooks.configure(configured),
         }
     }
 

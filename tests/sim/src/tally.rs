@@ -28,7 +28,7 @@ macro_rules! inputs {
 inputs! {
     DeadlineReached, Completed, Vip, Remembered, Heard, Vouched, Neighbours, Probed, HolderAnswer,
     Looked, Reachability, Moved, Health, Withdraw, Stop, Turn, Fence, DelegatedVouch, Listened,
-    NewAddressesProbed, AddressLost, VipManager, HookEnded
+    NewAddressesProbed, AddressLost, VipManager, HookEnded, Hooks
 }
 
 impl Given {
@@ -37,6 +37,7 @@ impl Given {
             Observation::Fence { .. } => Self::Fence,
             Observation::Vouched { .. } => Self::DelegatedVouch,
             Observation::Listened { .. } => Self::Listened,
+            Observation::Hooks(_) => Self::Hooks,
         }
     }
 

@@ -10,7 +10,7 @@ use super::probes::new_addresses::ProbeReply;
 use crate::election::call::{Answer, Call, Failure, OpId};
 use crate::election::candidate::Contact;
 use crate::election::health::Health;
-use crate::election::hook::Hook;
+use crate::election::hook::{ConfiguredHooks, Hook};
 use crate::election::peer::{Datagram, Neighbours, Reachability, VoterAnswer};
 use crate::election::session::SessionId;
 use crate::election::session_record::SessionRecord;
@@ -140,6 +140,9 @@ pub enum Observation {
     /// Without this report, a long gap between two calls looks as if the process had been frozen.
     /// The state machine would then ignore the heartbeats that were missing during that gap.
     Listened { until: Timestamp },
+    /// The group's hooks, which a reload can change. A new hook first runs at the next change of
+    /// this host's role.
+    Hooks(ConfiguredHooks),
 }
 
 /// Something that the driver must do.

@@ -9,7 +9,7 @@ use super::probes::new_addresses::NewAddresses;
 use super::roles::standby::Standby;
 use super::voters::support::VOTER_TIMEOUT;
 use super::{Machine, State};
-use crate::election::status::{Holder, Phase, Status, VoterSupport};
+use crate::election::status::{Holder, Phase, Status, StepDownReason, VoterSupport};
 
 impl Machine {
     /// Returns the state of the machine, as other parts of the daemon see it.
@@ -79,6 +79,11 @@ impl Machine {
             unreachable_hosts: self.unreachable_hosts(),
             long_lease_reason: core.voter_support.long_lease_reason().filter(|_| leads),
         }
+    }
+
+    /// Returns why this leader steps down, while that step-down waits for a hook.
+    pub fn pending_step_down(&self) -> Option<&StepDownReason> {
+        self.core.leaving.as_ref().map(|leaving| &leaving.reason)
     }
 
     /// Returns which voters extend this host's lease, if it leads and manages the VIP.

@@ -107,9 +107,13 @@ impl World<'_> {
                 election.reclaim.see(&input);
             }
             self.tally.gave(Given::of(&input));
-            let fence = Observation::Fence { works: fence_works };
-            self.tally.gave(Given::of_observation(fence));
-            election.machine.observe(fence);
+            for observation in [
+                Observation::Fence { works: fence_works },
+                Observation::Hooks(self.schedule.surroundings.hooks),
+            ] {
+                self.tally.gave(Given::of_observation(observation));
+                election.machine.observe(observation);
+            }
             let actions = election.machine.step(at, input);
             election.deadline = election.machine.deadline().map(|(at, _)| at);
             if is_answer {

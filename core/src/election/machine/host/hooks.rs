@@ -47,15 +47,25 @@ enum Stage {
 
 impl Hooks {
     pub(crate) fn new(configured: ConfiguredHooks, lease_params: LeaseParams) -> Self {
-        Self {
-            configured: match lease_params.is_managed() {
-                true => configured,
-                false => ConfiguredHooks::default(),
-            },
+        let mut hooks = Self {
+            configured: ConfiguredHooks::default(),
             lease_params,
             stage: Stage::Idle,
             running: None,
+        };
+        hooks.configure(configured);
+        hooks
+    }
+
+    /// Sets the hooks for later changes of the role. A hook that is already due still runs.
+    pub(crate) const fn configure(&mut self, configured: ConfiguredHooks) {
+        if self.lease_params.is_managed() {
+            self.configured = configured;
         }
+    }
+
+    pub(crate) const fn has_before_standby(&self) -> bool {
+        self.configured.before_standby
     }
 
     /// Returns whether a leader may hold the VIP.

@@ -326,7 +326,7 @@ impl Member {
         match next? {
             Next::Seen(index) => self.watches.confirmed(index),
             Next::Lead(leading) => {
-                if core.params.options.hooks.before_standby {
+                if core.hooks.has_before_standby() {
                     core.reachability.excuse_short_silence(now);
                 }
                 core.reachability.begin_tenure();

@@ -205,6 +205,32 @@ fn restarted_leader_runs_before_leader_only_if_vip_is_gone() {
 }
 
 #[test]
+fn hooks_added_by_reload_leave_vip_up_and_run_at_next_change_of_role() {
+    let mut bench = Bench::with(options(), others()).elected();
+    bench.on();
+    let added = Observation::Hooks(with_hooks().hooks);
+    bench.machine.observe(added);
+    confirmed_for(&mut bench, 500);
+    assert!(wants_vip(&bench) && bench.hooks.is_empty());
+    request_switchover(&mut bench);
+    bench.off();
+    let reason = StepDownReason::Switchover("web2".into());
+    assert_eq!(bench.machine.pending_step_down(), Some(&reason));
+    end(&mut bench, Hook::BeforeStandby, true);
+    assert_eq!(successor(&bench).as_deref(), Some("web2"));
+}
+
+#[test]
+fn hook_removed_by_reload_no_longer_delays_switchover() {
+    let mut bench = serving();
+    let removed = Observation::Hooks(ConfiguredHooks::default());
+    bench.machine.observe(removed);
+    request_switchover(&mut bench);
+    bench.off();
+    assert!(successor(&bench).is_some() && bench.hooks.is_empty());
+}
+
+#[test]
 fn pause_stays_with_old_leader_until_successors_before_leader_succeeds() {
     let mut bench = promoting();
     show(&mut bench, paused(20, Some("web2")));
