@@ -23,6 +23,7 @@ use tokio::sync::{AcquireError, OwnedSemaphorePermit, Semaphore, mpsc, oneshot, 
 use vip_base::clock::Clock;
 use vip_core::election::call::FailureKind;
 use vip_core::election::health::Health;
+use vip_core::election::hook::Hook;
 use vip_core::election::machine::removed::removed_addresses;
 use vip_core::election::machine::{
     Action, DeadlineReason, Event, Machine, Observation, Params, VipManagerState,
@@ -38,6 +39,7 @@ use vip_store::Store;
 pub(crate) use self::actions::Probes;
 pub use self::actions::SessionRecorder;
 use self::actions::{ActionRunner, next_answer, next_known};
+use crate::hooks::before::BeforeHooks;
 use crate::peers::{PeerUpdate, Peers, Received, UNKNOWN_LEADER};
 use crate::status::snapshot::{EventSummary, NOTICE_INTERVAL, Snapshot};
 use crate::system::keepalived;
@@ -61,6 +63,8 @@ pub struct Environment<S, C, M, O> {
     pub peers: O,
     /// The health of this host. If the sender is dropped, the last value stays valid.
     pub health: watch::Receiver<Health>,
+    /// The hooks for which a move of the VIP waits.
+    pub hooks: BeforeHooks,
     /// Signals the request to give up the lock and stop. Dropping the sender has the same effect.
     pub stop: oneshot::Receiver<()>,
     /// Publishes the group's state. Receivers are not woken if the only change is an extended
@@ -93,7 +97,9 @@ pub fn run<S: Store, C: Clock, M: SessionRecorder, O: Peers>(
     params.options.probes &= probes.is_some();
     params.options.probes_before_adding &= probes.is_some();
     params.options.new_address_check = probes.as_ref().map(|probes| probes.new_address_check());
+    params.options.hooks = world.hooks.configured();
     let Environment {
+        hooks,
         store,
         clock,
         memory,
@@ -110,7 +116,15 @@ pub fn run<S: Store, C: Clock, M: SessionRecorder, O: Peers>(
     let vip_manager = probes
         .as_ref()
         .and_then(|probes| probes.vip_manager_states());
-    let mut runner = ActionRunner::new(group, store, memory, peers, probes);
+    let mut runner = ActionRunner::new(
+        group,
+        store,
+        memory,
+        peers,
+        probes,
+        hooks,
+        snapshot.subscribe(),
+    );
     runner.carry_out(&machine, actions);
     runner.write_record();
     let mut driver = Driver {
@@ -130,6 +144,7 @@ pub fn run<S: Store, C: Clock, M: SessionRecorder, O: Peers>(
         group_id,
         store_notice_due: Timestamp::ZERO,
         countdown: transition_log::Countdown::default(),
+        hook_progress: Default::default(),
         snapshot_tx: snapshot,
         handover_permits,
         handover_permit: None,
@@ -166,6 +181,8 @@ struct Driver<S, C, M, O> {
     /// the store.
     store_notice_due: Timestamp,
     countdown: transition_log::Countdown,
+    /// The running hook, whether the VIP is up, and the term, as last published.
+    hook_progress: (Option<Hook>, bool, Option<u64>),
     snapshot_tx: watch::Sender<Snapshot>,
     handover_permits: Arc<Semaphore>,
     handover_permit: Option<HandoverPermit>,
@@ -308,6 +325,8 @@ impl<S: Store, C: Clock, M: SessionRecorder, O: Peers> Driver<S, C, M, O> {
                 self.stopping = true;
                 self.announce_stop()
             }
+            // A hook is killed only when its future is polled, so no other event may delay that.
+            ended = next_answer(&mut self.runner.hook) => Some(ended),
             Some((op, (kept, failure))) = self.runner.record_writes.next() => {
                 self.runner.record_written(failure);
                 Some(Event::Remembered { op, kept })
@@ -415,7 +434,10 @@ impl<S: Store, C: Clock, M: SessionRecorder, O: Peers> Driver<S, C, M, O> {
         {
             let (group, before) = (&self.runner.group, &self.snapshot_tx.borrow().status);
             transition_log::log_pause(group, now.since(due.unwrap_or(now)), before, &status);
-            transition_log::log_left_vip(group, self.runner.conflicting_vip, &status);
+            match self.link {
+                Some(_) => transition_log::log_cancelled_move(group, &status),
+                None => transition_log::log_left_vip(group, self.runner.conflicting_vip, &status),
+            }
             transition_log::log(group, now, before, &status);
             self.countdown.log(group, now, &status);
         }
@@ -479,9 +501,15 @@ impl<S: Store, C: Clock, M: SessionRecorder, O: Peers> Driver<S, C, M, O> {
             .mismatch
             .as_ref()
             .is_some_and(|mismatch| mismatch.is_with_leader);
+        // Nor while the leader runs a hook without the VIP. This host would take the silence for a
+        // network fault, and would refuse to move the VIP back if it became the next leader.
+        let is_withheld = leader.is_some_and(|leader| {
+            let snapshot = self.snapshot_tx.borrow();
+            snapshot.awaits_hook_of(leader)
+        });
         self.runner
             .peers
-            .follow_address(leader.filter(|_| !differs));
+            .follow_address(leader.filter(|_| !differs && !is_withheld));
     }
 
     /// Converts the result of probing the VIP into an event for the election. The election needs to
@@ -507,6 +535,8 @@ impl<S: Store, C: Clock, M: SessionRecorder, O: Peers> Driver<S, C, M, O> {
     fn step(&mut self, now: Timestamp, event: Event) -> Effect {
         let works = self.fence_works();
         self.machine.observe(Observation::Fence { works });
+        let hooks = self.runner.hooks.configured();
+        self.machine.observe(Observation::Hooks(hooks));
         let actions = self.machine.step(now, event);
         let mut is_quiet = actions
             .iter()
@@ -600,7 +630,7 @@ impl<S: Store, C: Clock, M: SessionRecorder, O: Peers> Driver<S, C, M, O> {
     }
 
     /// Publishes the status of the machine.
-    fn publish(&self, summary: EventSummary, status: Status) {
+    fn publish(&mut self, summary: EventSummary, status: Status) {
         let now = self.clock.time_of_day();
         let update = |snapshot: &mut Snapshot| {
             let is_in_use = snapshot.has_foreign_address || status.occupant.is_some();
@@ -611,6 +641,11 @@ impl<S: Store, C: Clock, M: SessionRecorder, O: Peers> Driver<S, C, M, O> {
             && let Some(probes) = &self.runner.probes
         {
             probes.record_reports(&self.snapshot_tx.borrow());
+        }
+        let snapshot = self.snapshot_tx.borrow();
+        let progress = (snapshot.status.hook, snapshot.held, snapshot.current_term());
+        if std::mem::replace(&mut self.hook_progress, progress) != progress {
+            self.runner.hooks.report_progress();
         }
     }
 }

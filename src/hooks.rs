@@ -6,7 +6,10 @@
 //! a time. Changes during a run are not queued: only the newest [`HookState`] is kept. A running
 //! command delays only the next hook and process exit. Aborting the task leaves no child process
 //! behind.
+//!
+//! The election itself starts `before-leader` and `before-standby`, through [`before`].
 
+pub mod before;
 mod program;
 pub mod state;
 
@@ -15,8 +18,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt;
+use tokio::net::unix::pipe;
 use tokio::sync::{Notify, watch};
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, sleep, timeout};
 use tracing::{info, warn};
 use vip_base::lock::lock;
 use vip_store::explanation::Explanation;
@@ -53,6 +57,16 @@ pub struct About {
     pub runs: Arc<HookRuns>,
 }
 
+impl About {
+    fn of(Snapshot { about, .. }: &Snapshot) -> Self {
+        Self {
+            group: about.group.clone(),
+            addresses: about.vips.iter().map(|vip| vip.address).collect(),
+            runs: Arc::clone(&about.hooks),
+        }
+    }
+}
+
 /// Whether hooks run for the state that the group is already in when the hook task starts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum FirstReport {
@@ -69,14 +83,7 @@ pub(crate) async fn run_hooks(
     from: FirstReport,
 ) {
     let (sender, state) = watch::channel(None);
-    let about = {
-        let about = &group.borrow().about;
-        About {
-            group: about.group.clone(),
-            addresses: about.vips.iter().map(|vip| vip.address).collect(),
-            runs: Arc::clone(&about.hooks),
-        }
-    };
+    let about = About::of(&group.borrow());
     let counters = Arc::clone(&group.borrow().about.address_counters);
     if from == FirstReport::NowOn {
         let _ = counters.added.notified().now_or_never();
@@ -147,7 +154,7 @@ pub async fn run(
                         let reason = "the address has been added".to_owned();
                         let state = HookState { reason, ..leading.clone() };
                         let hook = (Hooks::ON_ADDRESS, command, timeout);
-                        about.runs.count_address(run_and_log(&about, hook, &state, &mut failures).await);
+                        about.runs.count_option(Hooks::ON_ADDRESS, run_and_log(&about, hook, &state, &mut failures).await);
                     }
                 }
             }
@@ -200,11 +207,15 @@ async fn run_and_log(
         error = error.text,
         failures = *failures,
         "hook failed, and will not be retried; fix the hook, and run it manually if needed{}",
-        sandbox_advice()
-            .map(|advice| format!("; {advice}"))
-            .unwrap_or_default()
+        sandbox_suffix()
     );
     false
+}
+
+/// Returns the advice about the unit's sandbox, as the end of a message about a failed hook.
+fn sandbox_suffix() -> String {
+    let advice = sandbox_advice().map(|advice| format!("; {advice}"));
+    advice.unwrap_or_default()
 }
 
 /// Returns whether a fault ends before it has lasted for [`FAULT_SETTLES`].
@@ -228,7 +239,26 @@ pub(crate) async fn run_one(
     environment: &[(&'static str, String)],
     limit: Duration,
 ) -> Result<(), Failed> {
-    let (mut running, pipe) = Running::start_with(command, environment).await?;
+    let started = Running::start_with(command, environment).await?;
+    follow(group, hook, started, async {
+        sleep(limit).await;
+        timed_out(limit)
+    })
+    .await
+}
+
+fn timed_out(limit: Duration) -> String {
+    format!("did not finish within {}, and was killed", Go(limit))
+}
+
+/// Logs what a started command prints, and waits for its end. If `abort` completes first, kills the
+/// command, and fails with the reason that `abort` returns.
+async fn follow(
+    group: &str,
+    hook: &'static str,
+    (mut running, pipe): (Running, pipe::Receiver),
+    abort: impl Future<Output = String>,
+) -> Result<(), Failed> {
     let mut lines = 0;
     let mut output = Output::new(pipe, move |line: &str| {
         if lines < MAX_LINES {
@@ -238,23 +268,19 @@ pub(crate) async fn run_one(
         }
         lines += 1;
     });
-    let ended = timeout(limit, async {
-        tokio::select! {
-            status = running.end() => status,
-            // A command may close its output and go on for a while.
-            never = output.follow() => match never {},
-        }
-    })
-    .await;
+    let ended = tokio::select! {
+        biased;
+        status = running.end() => Ok(status),
+        why = abort => Err(why),
+        // A command may close its output and go on for a while.
+        never = output.follow() => match never {},
+    };
     let result = match ended {
         Ok(status) => status,
-        Err(_) => {
+        Err(why) => {
             running.kill();
             let _ = timeout(KILLED_WITHIN, running.end()).await;
-            Err(format!(
-                "did not finish within {}, and was killed",
-                Go(limit)
-            ))
+            Err(why)
         }
     };
     output.finish(&running, result).await

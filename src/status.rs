@@ -6,6 +6,7 @@
 pub mod change;
 pub(crate) mod checks;
 pub mod counters;
+pub(crate) mod hook_report;
 pub(crate) mod host_health;
 pub mod host_reasons;
 pub mod hosts;

@@ -289,8 +289,8 @@ tests:
             exp_annotations:
               summary: "the hook on-standby of vip failed on web1"
               description: >-
-                Search the log on that host for "hook failed". The VIP does not wait for hooks, but
-                the hook's work was not done.
+                Search the log on that host for "hook failed". The hook's work was not done. If it
+                was before-leader or before-standby, a move of the VIP may have failed too.
 
   # The alert fires only for the group that has stopped.
   - interval: 1m

@@ -196,8 +196,8 @@ groups:
         annotations:
           summary: "the hook {{ $labels.hook }} of {{ or $labels.group `a group` }} failed on {{ $labels.instance }}"
           description: >-
-            Search the log on that host for "hook failed". The VIP does not wait for hooks, but the
-            hook's work was not done.
+            Search the log on that host for "hook failed". The hook's work was not done. If it was
+            before-leader or before-standby, a move of the VIP may have failed too.
 
       - alert: VipElectorKeyOverwritten
         expr: increase(vip_elector_overwrites_total[15m]) > 0

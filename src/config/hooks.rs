@@ -2,10 +2,16 @@
 
 use std::time::Duration;
 
+use vip_core::election::hook::{ConfiguredHooks, Hook};
+
 use super::describe::display_command;
 use super::layers::Reader;
-use super::options::{HOOK_TIMEOUT, KEEP_PRIVILEGES, ON_ADDRESS, ON_FAULT, ON_LEADER, ON_STANDBY};
+use super::options::{
+    BEFORE_LEADER, BEFORE_STANDBY, HOOK_TIMEOUT, KEEP_PRIVILEGES, ON_ADDRESS, ON_FAULT, ON_LEADER,
+    ON_STANDBY,
+};
 use super::parse::boolean;
+use super::report::Fault;
 
 /// The role of this host, which selects the hook to run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,6 +50,10 @@ impl HookKind {
 /// The hooks: commands for `/bin/sh -c`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Hooks {
+    /// Must succeed before a new leader adds the VIP.
+    pub before_leader: Option<String>,
+    /// Run after a leader has removed the VIP, and before it passes the lock on.
+    pub before_standby: Option<String>,
     /// Run when this host leads.
     pub on_leader: Option<String>,
     /// Run when this host no longer leads, or another host leads.
@@ -59,6 +69,8 @@ pub struct Hooks {
 impl Default for Hooks {
     fn default() -> Self {
         Self {
+            before_leader: None,
+            before_standby: None,
             on_leader: None,
             on_standby: None,
             on_fault: None,
@@ -81,23 +93,71 @@ impl Hooks {
         }
     }
 
+    /// Returns the command configured for a hook that a move waits for.
+    pub(crate) fn before(&self, hook: Hook) -> Option<&str> {
+        match hook {
+            Hook::BeforeLeader => self.before_leader.as_deref(),
+            Hook::BeforeStandby => self.before_standby.as_deref(),
+        }
+    }
+
+    /// Returns which of the hooks that a move waits for are set.
+    pub(crate) const fn for_election(&self) -> ConfiguredHooks {
+        ConfiguredHooks {
+            before_leader: self.before_leader.is_some(),
+            before_standby: self.before_standby.is_some(),
+        }
+    }
+
+    /// Returns whether `before-leader` or `before-standby` is set.
+    pub(crate) const fn delay_moves(&self) -> bool {
+        self.before_leader.is_some() || self.before_standby.is_some()
+    }
+
     /// Returns whether any hook is set.
     pub(crate) fn has_any(&self) -> bool {
-        self.on_address.is_some() || HookKind::ALL.iter().any(|kind| self.of(*kind).is_some())
+        self.delay_moves()
+            || self.on_address.is_some()
+            || HookKind::ALL.iter().any(|kind| self.of(*kind).is_some())
     }
 }
 
 pub(super) fn resolve(reader: &mut Reader<'_>) -> Hooks {
-    let commands = [ON_LEADER, ON_STANDBY, ON_FAULT, ON_ADDRESS].map(|option| {
+    // A command such as `status` may read the file without the unit's `--manage-vip`.
+    let lacks_vip = !reader.manage_vip && !reader.flags.is_for_command;
+    let options = [
+        BEFORE_LEADER,
+        BEFORE_STANDBY,
+        ON_LEADER,
+        ON_STANDBY,
+        ON_FAULT,
+        ON_ADDRESS,
+    ];
+    let commands = options.map(|option| {
         let command = reader.text(&option)?;
+        if lacks_vip && Hook::ALL.map(Hook::name).contains(&option.name) {
+            let fault = Fault::HookWithoutVip;
+            reader
+                .findings
+                .problem_at(option.name, &command.origin, fault);
+        }
         let shown = command.with_value(display_command(&command.value));
         reader.lines.add(option.name, Some(&shown));
         Some(command.value)
     });
     let has_none = commands.iter().all(Option::is_none);
-    let unmet = has_none.then_some("on-leader, on-standby, on-fault or on-address");
-    let [on_leader, on_standby, on_fault, on_address] = commands;
+    let unmet = has_none.then_some("a hook, such as on-leader");
+    let [
+        before_leader,
+        before_standby,
+        on_leader,
+        on_standby,
+        on_fault,
+        on_address,
+    ] = commands;
     Hooks {
+        before_leader,
+        before_standby,
         on_leader,
         on_standby,
         on_fault,

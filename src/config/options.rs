@@ -78,6 +78,11 @@ option_table! {
         duration!(ZERO, millis(10)..=secs(60));
     ANNOUNCE_REFRESH: Duration = "announce-refresh", RestartsGroup(ADDRESS), BOTH,
         custom(ZERO, parse::refresh_interval, |time| Some(Go(*time).to_string()));
+    /// Shell command that must succeed before a new leader adds the VIP; needs --manage-vip
+    BEFORE_LEADER = "before-leader" in Hooks("COMMAND"), Applies, ELECTOR;
+    /// Shell command to run after the leader has removed the VIP, and before another host may lead;
+    /// its failure cancels a planned move; needs --manage-vip
+    BEFORE_STANDBY = "before-standby" in Hooks("COMMAND"), Applies, ELECTOR;
     /// CA that issued Consul's certificate, PEM [default: the system's CAs]
     CA_FILE = "ca-file" in Consul("FILE"), Applies, BOTH.on_consul("use --etcd-ca-file");
     /// Directory of CA files, instead of --ca-file
@@ -352,7 +357,7 @@ pub(super) fn is_for_entries(name: &str) -> bool {
         ROUTES.name,
         SERVICE_PORT.name,
     ];
-    let has_prefix = ["announce-", "health-", "on-"]
+    let has_prefix = ["announce-", "before-", "health-", "on-"]
         .iter()
         .any(|prefix| name.starts_with(prefix));
     own.contains(&name) || INHERITED.contains(&name) || has_prefix && OWN_OPTIONS.contains(&name)

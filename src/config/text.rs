@@ -56,7 +56,7 @@ pub(super) fn is_about_health(option: &str) -> bool {
 
 /// Returns whether the value of an option is a command for the shell.
 pub(crate) fn is_command(option: &str) -> bool {
-    option == "health-command" || option.starts_with("on-")
+    option == "health-command" || option.starts_with("on-") || option.starts_with("before-")
 }
 
 /// Returns whether a character separates the values of a multi-valued option.

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, Once};
 
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::{Notify, Semaphore, watch};
 use tracing::{info, warn};
 use vip_base::clock::BootClock;
 use vip_base::lock::lock;
@@ -73,6 +73,8 @@ pub(super) struct ProcessContext {
     pub(super) peer_network: PeerNetwork,
     pub(super) healths: GroupHealths,
     pub(super) histories: Arc<Histories>,
+    /// Wakes the task that writes this host's reports to the store.
+    pub(super) report_due: Arc<Notify>,
     pub(super) reservations: AddressReservations,
     /// The locks that exclude other vip-elector processes on this host. `None` if they are
     /// unavailable.

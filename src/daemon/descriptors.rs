@@ -74,6 +74,12 @@ impl OpenFiles {
         if config.has_hooks() && config.keeps_privileges {
             files.needed += files.groups * FDS_PER_GUARD;
         }
+        // A hook that a move waits for always has a guard, and may run alongside an `on-*` hook.
+        let waiting = config
+            .groups
+            .iter()
+            .filter(|group| group.hooks.delay_moves());
+        files.needed += waiting.count() * (FDS_PER_HOOK + FDS_PER_GUARD);
         files.needed += config.checks().len().saturating_sub(SPARE_CHECKS) * FDS_PER_CHECK;
         files
     }

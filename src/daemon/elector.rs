@@ -160,6 +160,7 @@ async fn context(
         clock: BootClock::open().map_err(setup("a timer"))?,
         healths: health::GroupHealths::default(),
         histories: Arc::default(),
+        report_due: Arc::default(),
         reservations: services.reservations.clone(),
         presence: services.presence.clone(),
         socket: StatusSocket::new(services.registry.clone()),
@@ -206,6 +207,7 @@ fn start_store_tasks(services: &mut Services, common: &ProcessContext) {
         board.clone(),
         store.admin(),
         active.subscribe(),
+        Arc::clone(&common.report_due),
         is_large,
     ));
     tasks.spawn(store.clone().follow_credentials());

@@ -8,9 +8,11 @@ mod hosts;
 mod reports;
 mod vip_records;
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::OptionFuture;
+use tokio::sync::Notify;
 
 use super::active_config::Newest;
 use super::store::AdminClient;
@@ -26,12 +28,13 @@ pub(super) async fn run(
     registry: StatusRegistry,
     store: AdminClient,
     config: Newest,
+    report_due: Arc<Notify>,
     is_large: bool,
 ) {
     let manages_vips = config.borrow().manage_vip;
     let of_hosts = async {
         tokio::join!(
-            reports::run(&registry, &store),
+            reports::run(&registry, &store, &report_due),
             hosts::run(&registry, &store)
         )
     };

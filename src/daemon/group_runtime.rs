@@ -26,6 +26,7 @@ use super::plan::GroupPlan;
 use super::probes::GroupProbes;
 use super::store::GroupStore;
 use crate::driver::{self, Environment};
+use crate::hooks::before::BeforeHooks;
 use crate::peers::wire::group_id;
 use crate::runtime::session::SessionWriter;
 use crate::status::checks::Checks;
@@ -73,6 +74,7 @@ impl GroupRuntime {
     /// an error occurs.
     pub(super) fn run(
         mut self,
+        hooks: BeforeHooks,
         stopping: oneshot::Receiver<()>,
     ) -> impl Future<Output = Result<(), Error>> + Send + use<> {
         let (plan, peers, snapshot_tx) = (self.plan, self.peers, self.snapshot_tx);
@@ -131,6 +133,7 @@ impl GroupRuntime {
             link,
             peers,
             health: self.health,
+            hooks,
             stop: stopping,
             snapshot_tx,
             handover_permits: self.handover_permits,

@@ -18,6 +18,7 @@ use super::store::StoreConnection;
 use super::supervisor::{GroupSupervisor, about};
 use super::{Error, stop};
 use crate::config::{Config, Group, Hooks};
+use crate::hooks::before::BeforeHooks;
 use crate::hooks::{self, FirstReport};
 use crate::status::Role;
 use crate::status::registry::GroupSnapshots;
@@ -59,6 +60,7 @@ struct GroupHandle {
     snapshot: watch::Receiver<Snapshot>,
     /// Sends the group's hooks to the task that runs them. `None` until the group has had a hook.
     hooks: Option<watch::Sender<Hooks>>,
+    before_hooks: BeforeHooks,
     /// The settings with which to start the group again once it has stopped, if this host is
     /// becoming its witness.
     as_witness: Option<Arc<Group>>,
@@ -209,6 +211,7 @@ impl Groups {
             self.hook_timeout(),
             self.common.prober.longest_removal(),
         )
+        .with_before_standby(self.before_standby_timeout())
     }
 
     /// Returns whether any group still runs.
@@ -271,6 +274,16 @@ impl Groups {
             .unwrap_or_default()
     }
 
+    /// Returns the longest timeout of any group's `before-standby`, or `None` if no group has one.
+    fn before_standby_timeout(&self) -> Option<Duration> {
+        let hooks = self
+            .groups
+            .iter()
+            .map(|group| group.before_hooks.commands());
+        let waiting = hooks.filter(|hooks| hooks.before_standby.is_some());
+        waiting.map(|hooks| hooks.timeout).max()
+    }
+
     /// Adds a group, and returns its supervisor, which does not run yet.
     fn begin(&mut self, group: &Arc<Group>) -> GroupSupervisor {
         let common = Arc::clone(&self.common);
@@ -278,16 +291,18 @@ impl Groups {
         let begun = Snapshot::new(about(&common, &plan), SystemTime::now(), clock::now());
         let (snapshot_tx, seen) = watch::channel(begun);
         let (wanted, newest) = watch::channel(Some(Arc::clone(group)));
+        let before_hooks = BeforeHooks::new(&group.hooks, Arc::clone(&common.report_due));
         let mut handle = GroupHandle {
             name: group.name().to_owned(),
             wanted,
             snapshot: seen,
             hooks: None,
+            before_hooks: before_hooks.clone(),
             as_witness: None,
         };
         handle.set_hooks(&group.hooks, &mut self.hooks, FirstReport::TheBeginning);
         self.groups.push(handle);
-        GroupSupervisor::new(common, plan, newest, snapshot_tx)
+        GroupSupervisor::new(common, plan, newest, snapshot_tx, before_hooks)
     }
 
     fn spawn(&mut self, mut supervisor: GroupSupervisor) {
@@ -308,11 +323,12 @@ impl Groups {
 
 impl GroupHandle {
     /// Makes `hooks` the group's hooks. Starts a task for them if the group needs its first one.
-    fn set_hooks(&mut self, hooks: &Hooks, tasks: &mut JoinSet<()>, from: FirstReport) {
+    fn set_hooks(&mut self, hooks: &Arc<Hooks>, tasks: &mut JoinSet<()>, from: FirstReport) {
+        self.before_hooks.set(hooks);
         if let Some(sender) = &self.hooks {
-            sender.send_replace(hooks.clone());
+            sender.send_replace(Hooks::clone(hooks));
         } else if hooks.has_any() {
-            let sender = self.hooks.insert(watch::Sender::new(hooks.clone()));
+            let sender = self.hooks.insert(watch::Sender::new(Hooks::clone(hooks)));
             tasks.spawn(hooks::run_hooks(
                 sender.subscribe(),
                 self.snapshot.clone(),

@@ -85,7 +85,8 @@ fn standing(group: &Snapshot) -> Standing {
         ready: Arc::clone(&group.ready),
         in_role_for: group.since.elapsed().unwrap_or_default(),
         expired_leases: group.expired_leases,
-        leader_may_refuse: group.is_leader_with_vip_manager(),
+        leader_may_refuse: group.is_leader_with_vip_manager()
+            || group.has_leader_with_before_standby(),
         ..Standing::of(&about.group, &about.value, &group.status)
     }
 }

@@ -70,7 +70,8 @@ impl Shutdown {
         }
     }
 
-    pub(super) const fn begin(&mut self, stop: Stop) {
+    pub(super) fn begin(&mut self, stop: Stop) {
+        stop.make_time_for_leaders(&self.systemd);
         self.stop = Some(stop);
     }
 

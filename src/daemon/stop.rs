@@ -28,8 +28,8 @@ const MAX_STOP_TIMEOUT: Duration = Duration::from_secs(20);
 /// The minimum extra time that the daemon asks systemd for during a slow shutdown. It asks only
 /// while making progress, and at most once per `EXTENSION_INTERVAL`.
 ///
-/// The value equals `TimeoutStopSec=` in our units. It exceeds `MAX_STOP_TIMEOUT` to leave time for
-/// the hooks.
+/// `TimeoutStopSec=` in our units is at least this long. The value exceeds `MAX_STOP_TIMEOUT` to
+/// leave time for the hooks.
 const EXTENSION: Duration = Duration::from_secs(30);
 const EXTENSION_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -68,6 +68,8 @@ async fn dismiss<G>(groups: &[watch::Sender<Option<G>>]) {
 pub(super) struct Stop {
     stop_timeout: Duration,
     extension: Duration,
+    /// Whether a leader may wait for `before-standby` before its group ends.
+    has_before_standby: bool,
     progress_at: Instant,
     extended_at: Instant,
 }
@@ -85,8 +87,24 @@ impl Stop {
         Self {
             stop_timeout: STOP_TIMEOUT.saturating_add(more).min(MAX_STOP_TIMEOUT) + removal_time,
             extension: EXTENSION.max(2 * hook_timeout + STOP_TIMEOUT),
+            has_before_standby: false,
             progress_at: now,
             extended_at: now,
+        }
+    }
+
+    /// Adds the time for which a leader may wait for `before-standby`, if any group has that hook.
+    pub(super) fn with_before_standby(mut self, timeout: Option<Duration>) -> Self {
+        self.stop_timeout += timeout.unwrap_or_default();
+        self.extension += timeout.unwrap_or_default();
+        self.has_before_standby = timeout.is_some();
+        self
+    }
+
+    /// Asks systemd for the time that `before-standby` may take. Call this when the shutdown begins.
+    pub(super) fn make_time_for_leaders(&self, systemd: &Systemd) {
+        if self.has_before_standby {
+            self.make_time_for_hooks(systemd);
         }
     }
 
@@ -142,6 +160,15 @@ mod tests {
     async fn leading_groups_wait_at_most_one_second_for_standbys_to_stop() {
         assert_eq!(leader_stop_time(40).await, 40);
         assert_eq!(leader_stop_time(4000).await, 1000);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn shutdown_timeout_includes_timeout_of_before_standby() {
+        let (start, limit) = (Instant::now(), Duration::from_secs(60));
+        let stop = Stop::of(0, limit, Duration::ZERO).with_before_standby(Some(limit));
+        stalled(Some(&stop)).await;
+        assert_eq!(start.elapsed(), limit + STOP_TIMEOUT);
+        assert_eq!(stop.extension, 3 * limit + STOP_TIMEOUT);
     }
 
     #[tokio::test(start_paused = true)]

@@ -24,6 +24,7 @@ use super::ownership::{Claim, Ownership};
 use super::plan::GroupPlan;
 use super::reservations::AddressReservation;
 use crate::config::Group;
+use crate::hooks::before::BeforeHooks;
 use crate::status::Role;
 use crate::status::counters::{AddressCounters, HookRuns};
 use crate::status::snapshot::{About, Snapshot};
@@ -47,6 +48,7 @@ pub(super) struct GroupSupervisor {
     common: Arc<ProcessContext>,
     wanted: watch::Receiver<Option<Arc<Group>>>,
     snapshot_tx: watch::Sender<Snapshot>,
+    hooks: BeforeHooks,
     /// The pending first attempt to take the group's lock file. `None` once it has been awaited.
     claim: Option<Claim>,
     ownership: Option<Ownership>,
@@ -63,6 +65,7 @@ impl GroupSupervisor {
         plan: GroupPlan,
         wanted: watch::Receiver<Option<Arc<Group>>>,
         snapshot_tx: watch::Sender<Snapshot>,
+        hooks: BeforeHooks,
     ) -> Self {
         let name = snapshot_tx.borrow().about.group.clone();
         Self {
@@ -71,6 +74,7 @@ impl GroupSupervisor {
             common,
             wanted,
             snapshot_tx,
+            hooks,
             ownership: None,
             first_plan: Some(Box::new(plan)),
             first: None,
@@ -174,7 +178,7 @@ impl GroupSupervisor {
         };
         let (stop, stopping) = oneshot::channel();
         let foreign = GuardedStore::until_foreign(&member.store);
-        let mut running = Box::pin(member.run(stopping));
+        let mut running = Box::pin(member.run(self.hooks.clone(), stopping));
         tokio::select! {
             ended = &mut running => {
                 ended?;

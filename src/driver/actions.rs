@@ -9,7 +9,7 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, Shared};
 use futures_util::stream::{BoxStream, FuturesUnordered};
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{Instant, timeout};
 use tracing::trace;
 use vip_core::election::call::{Answer, Call, Failure, FailureKind, OpId};
@@ -21,6 +21,7 @@ use vip_core::election::status::Occupant;
 use vip_store::Store;
 
 use super::transition_log;
+use crate::hooks::before::BeforeHooks;
 use crate::peers::Peers;
 use crate::status::counters::Timed;
 use crate::status::snapshot::Snapshot;
@@ -135,6 +136,13 @@ pub(super) struct ActionRunner<S, M, O> {
     pub(super) conflicting_vip: Option<IpAddr>,
     /// The probe of the VIPs that are new to the group, while it is in flight.
     pub(super) new_address_probe: Option<BoxFuture<'static, Option<Event>>>,
+    pub(super) hooks: BeforeHooks,
+    /// The group's published state, from which a hook gets its variables.
+    snapshot: watch::Receiver<Snapshot>,
+    /// The run of `before-leader` or `before-standby`, until its end has been reported.
+    pub(super) hook: Option<BoxFuture<'static, Option<Event>>>,
+    /// Kills the running hook when it is dropped.
+    hook_kill: Option<oneshot::Sender<()>>,
     /// A session record that is still to be written, before the next store request or at the end of
     /// the step.
     next_record: Option<(OpId, SessionRecord)>,
@@ -154,6 +162,8 @@ impl<S: Store, M: SessionRecorder, O: Peers> ActionRunner<S, M, O> {
         memory: M,
         peers: O,
         probes: Option<Box<dyn Probes>>,
+        hooks: BeforeHooks,
+        snapshot: watch::Receiver<Snapshot>,
     ) -> Self {
         Self {
             group: group.into(),
@@ -167,6 +177,10 @@ impl<S: Store, M: SessionRecorder, O: Peers> ActionRunner<S, M, O> {
             probe: None,
             conflicting_vip: None,
             new_address_probe: None,
+            hooks,
+            snapshot,
+            hook: None,
+            hook_kill: None,
             next_record: None,
             session_record: None,
             record_writes: FuturesUnordered::new(),
@@ -226,8 +240,14 @@ impl<S: Store, M: SessionRecorder, O: Peers> ActionRunner<S, M, O> {
                         .map(|probes| probes.old_holder(hosts, met, last));
                     self.probe = pending.map(|answer| answer.map(Some).boxed());
                 }
-                // The daemon configures no hook for which the election waits.
-                Action::RunHook { .. } | Action::KillHook => {}
+                Action::RunHook { op, hook } => {
+                    let (kill, killed) = oneshot::channel();
+                    let (step_down, group) = (machine.pending_step_down(), self.snapshot.clone());
+                    let run = self.hooks.run(hook, step_down, group, killed);
+                    let ended = run.map(move |result| Some(Event::HookEnded { op, result }));
+                    (self.hook, self.hook_kill) = (Some(ended.boxed()), Some(kill));
+                }
+                Action::KillHook => self.hook_kill = None,
                 Action::CheckAddress => {
                     let found = self.probes.as_ref().map(|probes| probes.check_local_vip());
                     let (stays_for, conflicting_vip) = found.unwrap_or_default();
@@ -319,8 +339,8 @@ pub(super) async fn next_known(known: &mut VecDeque<KnownResult>) -> KnownResult
     }
 }
 
-/// Waits for the result of the probe in `pending`, or forever if there is none. Cancel safe: the
-/// probe stays in flight.
+/// Waits for the result of the probe or hook in `pending`, or forever if there is none. Cancel
+/// safe: the probe or hook keeps running.
 pub(super) async fn next_answer<T>(pending: &mut Option<BoxFuture<'static, Option<T>>>) -> T {
     if let Some(answer) = pending {
         let found = answer.await;

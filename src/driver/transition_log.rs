@@ -91,6 +91,19 @@ pub(super) fn log_left_vip(group: &str, vip: Option<IpAddr>, after: &Status) {
     }
 }
 
+/// Logs a warning if a leader that manages the VIP has just cancelled a planned move.
+pub(super) fn log_cancelled_move(group: &str, after: &Status) {
+    if let Some(reason) = &after.refused_move {
+        warn!(
+            group,
+            %reason,
+            "the move was cancelled, because before-standby failed or {} became unreachable; still \
+             leading, and restoring the VIP",
+            wording::store().title
+        );
+    }
+}
+
 /// Logs a warning if the lease has just expired because this process woke up too `late` after its
 /// deadline.
 pub(super) fn log_pause(group: &str, late: Duration, before: &Status, after: &Status) {

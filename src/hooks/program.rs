@@ -1,4 +1,4 @@
-//! Applier: checks, without running them, whether the `on-leader` and `on-address` hooks are
+//! Applier: checks, without running them, whether the hooks that a move depends on are
 //! executable. The status uses the result to report whether a failover would work.
 
 use std::collections::BTreeMap;
@@ -10,6 +10,7 @@ use nix::unistd::{AccessFlags, access};
 use tokio::sync::watch;
 use tokio::task::spawn_blocking;
 use vip_base::clock::tick;
+use vip_core::election::hook::Hook;
 
 use crate::config::{Config, HookKind, Hooks};
 use crate::process::interpreter;
@@ -25,11 +26,15 @@ pub(crate) async fn check(registry: StatusRegistry, config: watch::Receiver<Arc<
         let (mut found, mut programs) = (BTreeMap::<_, Vec<_>>::new(), BTreeMap::new());
         for group in &groups {
             let Hooks {
+                before_leader,
+                before_standby,
                 on_leader,
                 on_address,
                 ..
             } = &*group.hooks;
             for (hook, command) in [
+                (Hook::BeforeLeader.name(), before_leader),
+                (Hook::BeforeStandby.name(), before_standby),
                 (HookKind::Leader.hook(), on_leader),
                 (Hooks::ON_ADDRESS, on_address),
             ] {

@@ -7,6 +7,7 @@ use crate::config::HookKind;
 use crate::status::snapshot::Snapshot;
 use crate::wording;
 
+pub(super) const HOLDS_LOCK: &str = "this host holds the lock";
 const NO_LONGER_LEADER: &str = "this host is no longer the leader";
 
 /// This host's state in a group.
@@ -151,7 +152,7 @@ impl Follower {
             // once.
             let led = led.is_some_and(|state| state.term == term);
             let new = !led && term.is_some() && held != Some(false);
-            let reason = "this host holds the lock".to_owned();
+            let reason = HOLDS_LOCK.to_owned();
             return new.then(|| (HookKind::Leader, reason, Some(own.to_owned())));
         }
         if led.is_some() {

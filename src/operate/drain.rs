@@ -88,11 +88,7 @@ impl<S: Admin> Operator<'_, S> {
                     .await?;
             }
             let left = self
-                .wait_for_leaders(
-                    open,
-                    |one, now| is_drain_pending(host, one, now),
-                    |one| one.removal,
-                )
+                .wait_for_leaders(open, |one, now| is_drain_pending(host, one, now), |one| one)
                 .await?;
             let groups = Vec::from_iter(left.iter().map(|one| one.group.as_str()));
             let not_followed =
@@ -166,7 +162,7 @@ impl<S: Admin> Operator<'_, S> {
         has_host_key: bool,
     ) -> Error {
         let groups = Vec::from_iter(refused.iter().map(|one| one.group.as_str()));
-        let why = HandoverError::vip_not_removed(host, refused);
+        let why = HandoverError::cancelled(host, refused);
         let error = Error::Refused(format!("{}: {why}", listed(&groups, MAX_LISTED_GROUPS)));
         let new = groups_where(before, |view| !refuse::is_drained(view, host));
         let withdrawal = async {
@@ -261,6 +257,11 @@ impl<S: Admin> Operator<'_, S> {
             // Ignore errors, because this read only serves to explain why there is no leader.
             false => self.views(self.groups).await.unwrap_or_default(),
         };
+        for one in released {
+            if let Some(failed) = one.hooks.failed() {
+                self.print_line(&format!("{}: {failed}", one.group));
+            }
+        }
         match (self.single_view(before), released) {
             (Some(_), [only]) => self.print_line(&messages::successor(only, now.first())),
             (_, _) => messages::successors(released).for_each(|line| self.print_line(&line)),
@@ -299,5 +300,6 @@ fn is_drain_pending(host: &str, succession: &mut Succession, now: &GroupState) -
 
 /// Returns whether `host` leads the group, and has refused to give it up.
 fn has_refused(host: &str, succession: &Succession) -> bool {
-    succession.from == host && succession.removal == Removal::Failed
+    succession.from == host
+        && (succession.removal == Removal::Failed || succession.hooks.cancelled_by().is_some())
 }

@@ -1,5 +1,6 @@
 //! Driver: asks the leaders of groups to hand over, in batches, and waits for the results.
 
+mod hooks;
 pub(super) mod succession;
 mod timer;
 mod vouched;
@@ -51,6 +52,9 @@ pub(super) enum HandoverError {
          restart vip-manager on {0}, then try again"
     )]
     VipNotRemoved(String, String),
+    /// `before-standby` has cancelled the move, or the new leader's `before-leader` has failed.
+    #[error("{0}")]
+    HookFailed(String),
     #[error(
         "the leader did not hand over within {} s, so the request was cancelled. The leader may be unable to reach the standby or {}; see `vip-elector status` and the leader's log",
         HANDOVER_TIMEOUT.as_secs(),
@@ -68,11 +72,16 @@ pub(super) enum HandoverError {
 }
 
 impl HandoverError {
+    /// Returns the error for the handovers that `host` has cancelled.
+    pub(super) fn cancelled(host: &str, refused: &[Succession]) -> Self {
+        match refused.iter().find_map(|one| one.hooks.cancelled_by()) {
+            Some(failed) => Self::HookFailed(failed.to_string()),
+            None => Self::vip_not_removed(host, refused),
+        }
+    }
+
     /// Returns the error for handovers that `host` has refused because it still had the VIP.
-    pub(super) fn vip_not_removed<'a>(
-        host: &str,
-        refused: impl IntoIterator<Item = &'a Succession>,
-    ) -> Self {
+    fn vip_not_removed<'a>(host: &str, refused: impl IntoIterator<Item = &'a Succession>) -> Self {
         let vips = Vec::from_iter(refused.into_iter().filter_map(|one| one.leader_vip));
         let vip = match vips[..] {
             [vip] => format!("the VIP {vip}"),
@@ -92,6 +101,7 @@ impl Reason for HandoverError {
                 Self::VipNotRemoved(host.clone(), without_numbers(vip))
             }
             Self::AlreadyRequested
+            | Self::HookFailed(_)
             | Self::Ignored
             | Self::TimedOut
             | Self::NotCancelled
@@ -139,7 +149,12 @@ impl Request {
                 [&self.succession],
             )),
         };
-        (self.index, self.outcome) = (self.index.filter(|_| is_requested), outcome);
+        let has_moved = matches!(&outcome, Ok(host) if *host != self.succession.from);
+        self.outcome = outcome;
+        if !has_moved && self.succession.hooks.may_explain() {
+            return true;
+        }
+        self.index = self.index.filter(|_| is_requested);
         false
     }
 
@@ -152,6 +167,24 @@ impl Request {
                 false => Err(HandoverError::Unconfirmed(host)),
             }
         });
+        let Succession {
+            from,
+            hooks,
+            successor,
+            ..
+        } = &self.succession;
+        let outcome = match (outcome, hooks.failed()) {
+            (Ok(host), _) if host != *from => Ok(host),
+            (_, Some(failed)) => Err(HandoverError::HookFailed(match successor {
+                Successor::Leads(host) if hooks.cancelled_by().is_none() => {
+                    format!("{failed}; {host} leads now")
+                }
+                Successor::Leads(_) | Successor::Unconfirmed(_) | Successor::NoHost => {
+                    failed.to_string()
+                }
+            })),
+            (outcome, None) => outcome,
+        };
         (self.succession, outcome)
     }
 }
@@ -180,7 +213,7 @@ impl<S: Admin> Operator<'_, S> {
                     self.print_line(line);
                 }
                 let is_open = |request: &mut &mut Request, now: &_| request.update(now);
-                self.wait_for_leaders(open, is_open, |request| request.succession.removal)
+                self.wait_for_leaders(open, is_open, |request| &request.succession)
                     .await?;
                 self.cancel_requests(batch).await;
             }
@@ -209,16 +242,19 @@ impl<S: Admin> Operator<'_, S> {
 
     /// Polls the groups in `open` until `is_open` is false for all of them, or the time limit
     /// expires. The limit is extended while any leader is waiting for vip-manager to remove the
-    /// VIP. Returns the groups that are still pending.
+    /// VIP, or for a hook. Returns the groups that are still pending.
     pub(super) async fn wait_for_leaders<T: AsRef<str>>(
         &self,
         mut open: Vec<T>,
         mut is_open: impl FnMut(&mut T, &GroupState) -> bool,
-        removal: impl Fn(&T) -> Removal,
+        succession: impl Fn(&T) -> &Succession,
     ) -> Result<Vec<T>, Failure> {
-        for _ in 0..=EXTRA_WAITS {
+        for waits in 0.. {
             open = self.settle(HANDOVER_TIMEOUT, open, &mut is_open).await?;
-            if !open.iter().any(|group| removal(group) == Removal::Awaited) {
+            let is_busy = |one: &Succession| {
+                one.removal == Removal::Awaited && waits < EXTRA_WAITS || one.hooks.is_awaited()
+            };
+            if !open.iter().map(&succession).any(is_busy) {
                 break;
             }
         }
@@ -236,7 +272,7 @@ impl<S: Admin> Operator<'_, S> {
     ) -> Result<(), Error> {
         open.retain(|succession| succession.is_pending);
         match self
-            .settle(HANDOVER_TIMEOUT, open, |one, now| one.update(now))
+            .wait_for_leaders(open, |one, now| one.update(now), |one| one)
             .await
         {
             Ok(_) => Ok(()),

@@ -77,6 +77,14 @@ enum Starter {
     Blocking,
 }
 
+/// When a command gets a helper process that kills it if the daemon dies; see [`start_guard`].
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Guard {
+    /// Only with `--keep-privileges`. In the units' sandbox, systemd kills the command instead.
+    IfPrivileged,
+    Always,
+}
+
 impl Running {
     /// Starts `/bin/sh -c command` from the current thread, which may block on the disk. If `user` is given, the command runs
     /// as that user and group. The returned pipe receives its standard output and standard error.
@@ -86,13 +94,23 @@ impl Running {
     ) -> Result<(Self, pipe::Receiver), String> {
         let mut shell = new_shell(user);
         let output = printing_into_a_pipe(&mut shell).map_err(no_pipe)?;
-        Ok((spawn_here(shell, command, Starter::Here(user))?, output))
+        let running = spawn_here(shell, command, Starter::Here(user), Guard::IfPrivileged)?;
+        Ok((running, output))
     }
 
     /// Starts the command from a thread that may block, with additional environment variables.
     pub(crate) async fn start_with(
         command: &str,
         environment: &[(&'static str, String)],
+    ) -> Result<(Self, pipe::Receiver), String> {
+        Self::start_guarded(command, environment, Guard::IfPrivileged).await
+    }
+
+    /// Like [`Self::start_with`], but lets the caller choose whether the command gets a guard.
+    pub(crate) async fn start_guarded(
+        command: &str,
+        environment: &[(&'static str, String)],
+        guard: Guard,
     ) -> Result<(Self, pipe::Receiver), String> {
         let mut shell = new_shell(None);
         for (name, value) in environment {
@@ -102,7 +120,10 @@ impl Running {
         // exhaust file descriptors.
         let permit = START_PERMIT.acquire().await;
         let output = printing_into_a_pipe(&mut shell).map_err(no_pipe)?;
-        Ok((spawn(shell, command.to_owned(), permit).await?, output))
+        Ok((
+            spawn(shell, command.to_owned(), guard, permit).await?,
+            output,
+        ))
     }
 
     /// Waits until the shell itself has ended. Cancel safe.
@@ -229,17 +250,23 @@ fn printing_into_a_pipe(shell: &mut Command) -> io::Result<pipe::Receiver> {
 async fn spawn(
     shell: Command,
     command: String,
+    guard: Guard,
     permit: Result<SemaphorePermit<'static>, AcquireError>,
 ) -> Result<Running, String> {
     let spawned = spawn_blocking(move || {
         let _permit = permit;
-        spawn_here(shell, &command, Starter::Blocking)
+        spawn_here(shell, &command, Starter::Blocking, guard)
     })
     .await;
     spawned.map_err(|error| format!("cannot be started: {error}"))?
 }
 
-fn spawn_here(mut shell: Command, command: &str, starter: Starter) -> Result<Running, String> {
+fn spawn_here(
+    mut shell: Command,
+    command: &str,
+    starter: Starter,
+    guard: Guard,
+) -> Result<Running, String> {
     shell::pass(shell.as_std_mut(), command);
     let run = RunId::new();
     shell.env(descendants::VARIABLE, run.as_str());
@@ -249,7 +276,7 @@ fn spawn_here(mut shell: Command, command: &str, starter: Starter) -> Result<Run
         Ok((child, Pid::from_raw(id.unwrap_or_default())))
     });
     let (child, ours) = spawned.map_err(|error| format!("cannot be started: {error}"))?;
-    let guard = privileges::are_kept()
+    let guard = (guard == Guard::Always || privileges::are_kept())
         .then(|| start_guard(&child))
         .flatten();
     Ok(Running {

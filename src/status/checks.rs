@@ -13,6 +13,7 @@ use vip_core::election::voters::MachineId;
 use vip_store::servers::StoreHealth;
 use vip_store::validity::Validity;
 
+use crate::status::hook_report::HookTimeouts;
 use crate::status::verdict::companion::CompanionReport;
 use crate::status::verdict::drift::Settings;
 use crate::status::verdict::links::Links;
@@ -80,7 +81,9 @@ pub(crate) struct Checks {
     /// The results of this host's network checks, by group. `None` on a witness, in Patroni mode,
     /// and if this host manages no VIPs.
     pub(crate) network: Option<Arc<BTreeMap<String, NetworkReport>>>,
-    /// The hooks that run when this host takes over, by group.
+    /// The timeouts of the groups that have `before-leader` or `before-standby`.
+    pub(crate) hook_timeouts: Arc<BTreeMap<String, HookTimeouts>>,
+    /// The hooks that a move depends on, by group.
     pub(crate) hooks: Arc<BTreeMap<String, TakeoverHooks>>,
     /// The state of Patroni's members, including whether each could get the VIP. `None` except in
     /// Patroni mode.
@@ -99,7 +102,7 @@ pub(crate) struct Companion {
     pub(crate) standby_vips: Vec<IpAddr>,
 }
 
-/// The hooks that run when this host takes a group over, each with the name of its option.
+/// The hooks that a move of one group depends on, each with the name of its option.
 pub(crate) type TakeoverHooks = Vec<(&'static str, Arc<HookProgram>)>;
 
 /// The result of checking a hook's command without running it.

@@ -12,9 +12,10 @@ use vip_core::election::call::{Call, FailureKind};
 use vip_core::election::time::Timestamp;
 use vip_core::vip::reconcile::Step;
 
-use crate::config::{HookKind, Hooks};
+use crate::config::HookKind;
 use crate::status::Role;
 use crate::status::change::Cause;
+use crate::status::hook_report::HookFailure;
 
 /// The metric counters that a group's election driver updates.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -119,6 +120,9 @@ pub struct HookRuns {
     counts: Mutex<BTreeMap<(&'static str, bool), u64>>,
     /// The hooks that are still running or whose last run failed, by option name.
     pub(crate) unfinished: Mutex<BTreeMap<&'static str, Unfinished>>,
+    /// The last failures of `before-leader` and `before-standby`, by option name. A later success
+    /// does not clear them.
+    pub(crate) last_failures: Mutex<BTreeMap<&'static str, HookFailure>>,
 }
 
 #[derive(Clone, Debug)]
@@ -130,7 +134,7 @@ pub(crate) enum Unfinished {
 impl HookRuns {
     /// Records that a hook has ended, and whether it succeeded.
     pub fn count(&self, hook: HookKind, done: bool) {
-        *lock(&self.counts).entry((hook.hook(), done)).or_default() += 1;
+        self.count_option(hook.hook(), done);
     }
 
     /// Returns how many runs of `hook` have succeeded (if `done`) or failed.
@@ -138,10 +142,9 @@ impl HookRuns {
         self.get(hook.hook(), done)
     }
 
-    pub(crate) fn count_address(&self, done: bool) {
-        *lock(&self.counts)
-            .entry((Hooks::ON_ADDRESS, done))
-            .or_default() += 1;
+    /// Like [`Self::count`], for the hook that `option` sets.
+    pub(crate) fn count_option(&self, option: &'static str, done: bool) {
+        *lock(&self.counts).entry((option, done)).or_default() += 1;
     }
 
     pub(super) fn get(&self, option: &'static str, done: bool) -> u64 {

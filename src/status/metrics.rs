@@ -116,8 +116,9 @@ fn process(page: &mut Page, started_at: SystemTime) {
     page.sample([], started.as_secs_f64());
 }
 
-const BLOCKERS: [&str; 6] = [
+const BLOCKERS: [&str; 7] = [
     "foreign",
+    "hook_failed",
     "interface_down",
     "interface_missing",
     "ipv6_disabled",

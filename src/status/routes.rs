@@ -99,7 +99,8 @@ fn leader(view: &View, now: Timestamp) -> Response {
             "this daemon has several groups; name one: /leader?group=TRIGGER-KEY\n",
         );
     };
-    let status = if group.leads(now) {
+    // A load balancer must not send clients to a leader whose hook keeps the VIP down.
+    let status = if group.leads(now) && group.status.hook.is_none() {
         Status::Ok
     } else {
         Status::Unavailable

@@ -5,6 +5,7 @@
 
 mod addresses;
 mod follow;
+mod hook_reports;
 mod hooks;
 mod report;
 mod shared_report;
@@ -144,6 +145,8 @@ pub struct Snapshot {
     /// The network reports of the other hosts, parsed from `entries`. They are cached because every
     /// status change needs them.
     network_reports: Arc<BTreeMap<String, NetworkReport>>,
+    /// The other hosts' `before-leader` and `before-standby`, parsed from `entries`.
+    peer_hooks: Vec<hook_reports::PeerHooks>,
     pub(crate) waits_for_new_addresses: bool,
     /// When the store last confirmed that this host holds the lock.
     confirmed_at: Timestamp,
@@ -196,6 +199,7 @@ impl Snapshot {
             lock: None,
             entries: None,
             network_reports: Arc::default(),
+            peer_hooks: Vec::new(),
             waits_for_new_addresses: false,
             confirmed_at: now,
             last_store_notice: None,
@@ -239,6 +243,7 @@ impl Snapshot {
         self.roster = Roster::default();
         (self.lock, self.entries) = (None, None);
         self.network_reports = Arc::default();
+        self.peer_hooks.clear();
         self.set_held(false);
         if std::mem::replace(&mut self.role, role) != role {
             self.since = at;

@@ -4,6 +4,7 @@
 mod acl;
 mod as_typed;
 mod bad_input;
+mod before_hooks;
 mod change;
 mod choices;
 mod credentials;

@@ -18,6 +18,7 @@ use vip_core::election::status::Outcome;
 use vip_core::election::store_nouns::StoreNouns;
 use vip_core::election::target::{DesiredVipState, VipReport, VipTarget};
 use vip_elector::driver::{self, Environment, Link, SessionRecorder};
+use vip_elector::hooks::before::BeforeHooks;
 use vip_elector::status::Role;
 use vip_elector::status::change::Cause;
 use vip_elector::status::snapshot::{About, MAX_LOOP_INTERVAL, Snapshot};
@@ -103,6 +104,7 @@ impl Host {
                 link,
                 peers,
                 health: watch::channel(Health::Good).1,
+                hooks: BeforeHooks::default(),
                 stop: stopping,
                 snapshot_tx: told,
                 handover_permits: turns,

@@ -42,8 +42,8 @@ impl Group {
             on_leader: Some(command.clone()),
             on_standby: Some(command.clone()),
             on_fault: Some(command),
-            on_address: None,
             timeout,
+            ..Hooks::default()
         });
         let (standing, stands) = watch::channel(None);
         let runs = Arc::<HookRuns>::default();

@@ -9,6 +9,7 @@ mod adoption;
 mod alone;
 mod answers;
 mod balancer;
+mod before_hooks;
 mod busy_kernel;
 mod certificates;
 mod changed_checks;
@@ -147,6 +148,7 @@ fn main() -> ExitCode {
         ports::trials(),
         history::trials(),
         hooks::trials(),
+        before_hooks::trials(),
         hetzner::trials(),
         moved_store::trials(),
         doctor::trials(),

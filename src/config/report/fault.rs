@@ -191,6 +191,11 @@ pub enum Fault {
          vip-manager move the VIP"
     )]
     Hetzner,
+    #[error(
+        "needs manage-vip, because vip-manager moves the VIP without waiting for a hook; set \
+         manage-vip, or use on-leader and on-standby"
+    )]
+    HookWithoutVip,
     #[error("is invalid; use {known}")]
     NotOneOf { known: &'static str },
     #[error("is empty; give this host a name, or set --hostname")]

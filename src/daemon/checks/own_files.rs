@@ -14,6 +14,7 @@ use vip_base::clock::tick;
 use super::{LOCAL_CHECK_INTERVAL, REMOTE_CHECK_INTERVAL};
 use crate::config::{Config, Problems, Texts, VipDependency};
 use crate::interfaces::has_permanent_copy;
+use crate::status::hook_report::HookTimeouts;
 use crate::status::registry::StatusRegistry;
 use crate::status::verdict::drift::{self, Settings};
 use crate::status::verdict::repair_delay::REPAIR_DELAY;
@@ -52,8 +53,14 @@ impl OwnFiles {
         // more than 100 groups, `pause` is `None` and no report is written.
         let groups = active.groups.iter().filter(|_| self.pause.is_some());
         let settings = groups.map(|group| (group.name().to_owned(), Settings::of(group)));
-        self.registry
-            .update_checks(|checks| checks.settings = settings.collect());
+        let timeouts = active
+            .groups
+            .iter()
+            .filter_map(|group| Some((group.name().to_owned(), HookTimeouts::of(&group.hooks)?)));
+        self.registry.update_checks(|checks| {
+            checks.settings = settings.collect();
+            checks.hook_timeouts = Arc::new(timeouts.collect());
+        });
     }
 
     /// Publishes the `active` settings that depend on a VIP, and returns them. The result can change

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, sleep_until};
 use vip_base::clock::{self, tick};
 use vip_core::election::call::FailureKind;
@@ -14,14 +15,16 @@ use crate::daemon::checks::{LOCAL_CHECK_INTERVAL, REMOTE_CHECK_INTERVAL, TIMEOUT
 use crate::daemon::store::AdminClient;
 use crate::status::registry::StatusRegistry;
 
-/// Writes the reports that have changed or aged, until the future is dropped.
-pub(super) async fn run(registry: &StatusRegistry, store: &AdminClient) {
+/// Writes the reports that have changed or aged, until the future is dropped. `due` signals a
+/// change that must not wait for the next periodic check.
+pub(super) async fn run(registry: &StatusRegistry, store: &AdminClient, due: &Notify) {
     let (mut findings, mut throttle) = (registry.checks.subscribe(), WriteThrottle::default());
     loop {
         // A check's new result must reach the other hosts promptly.
         tokio::select! {
             () = tick(LOCAL_CHECK_INTERVAL) => {}
             Ok(()) = findings.changed() => {}
+            () = due.notified() => {}
         }
         // Let the other checks that are due at this instant add their results.
         tokio::task::yield_now().await;

@@ -89,6 +89,7 @@ pub fn build_view(
         hosts,
         members: members.map(|member| member.value.clone()).collect(),
         lacks_health_check: lacks_health_check(&data.entries),
+        hooks: HostReport::hooks_of_hosts(&data.entries, at),
         unseen: read_errors(&data),
         daemon: data.daemon.clone(),
         session: state.holder().cloned(),

@@ -11,6 +11,7 @@ use vip_store::admin::Attribution;
 use vip_store::history::Move;
 
 use crate::status::GroupReport;
+use crate::status::hook_report::HookReport;
 use crate::status::reported::{Reported, Statement};
 use crate::status::verdict::Verdict;
 
@@ -81,6 +82,9 @@ pub struct GroupView {
     /// reported one.
     #[serde(skip)]
     pub leader_vip: Option<IpAddr>,
+    /// What the hosts that have `before-leader` or `before-standby` report about them.
+    #[serde(skip)]
+    pub(crate) hooks: BTreeMap<String, HookReport>,
     /// Error messages for the data that could not be read.
     pub unseen: Vec<String>,
     /// The report of this host's daemon, if one runs.

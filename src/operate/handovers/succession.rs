@@ -8,6 +8,7 @@ use vip_core::election::lock::{LockState, VACANT};
 use vip_core::election::session::SessionId;
 use vip_store::admin::GroupState;
 
+use super::hooks::HookWatch;
 use super::timer::{Handover, HandoverTimer};
 use crate::operate::group::view::GroupView;
 use crate::operate::refuse;
@@ -35,6 +36,7 @@ pub(crate) struct Succession {
     /// The first new session that was seen holding the lock, with the timing of that handover.
     first_handover: Option<(SessionId, Handover)>,
     pub(crate) removal: Removal,
+    pub(crate) hooks: HookWatch,
     /// Whether the latest read did not yet show an active new leader; `true` before the first read.
     pub(super) is_pending: bool,
 }
@@ -120,6 +122,7 @@ impl Succession {
             timer: HandoverTimer::new(view.session.clone()),
             first_handover: None,
             removal: Removal::NotSeen,
+            hooks: HookWatch::new(view),
             is_pending: true,
         }
     }
@@ -144,6 +147,8 @@ impl Succession {
             Removal::Awaited | Removal::Failed => Removal::Failed,
             Removal::NotSeen => Removal::NotSeen,
         };
+        self.hooks
+            .update(now, now.lock.holder() != self.session.as_ref());
         if self.first_handover.is_none() {
             let passed = self.timer.update(self.began.elapsed(), &now.lock);
             self.first_handover = now.lock.holder().cloned().zip(passed);
@@ -164,11 +169,16 @@ impl Succession {
             // session, but a host that loses its session right after a handover has more likely
             // died.
             Some(host) if !is_held || lacks_sign && !may_outlast => Successor::Unconfirmed(host),
+            Some(host) if self.hooks.is_promoting() => Successor::Unconfirmed(host),
             Some(host) => Successor::Leads(host),
             None => Successor::NoHost,
         };
         let has_candidates = !now.entries.read.candidates.is_empty();
-        self.is_pending = lacks_sign || !is_held && self.expects_leader && has_candidates;
+        let has_moved_on = first.is_some() && first != now.lock.holder();
+        let is_awaited =
+            lacks_sign || self.hooks.is_promoting() || has_moved_on && self.hooks.may_explain();
+        self.is_pending = (is_awaited || !is_held && self.expects_leader && has_candidates)
+            && !self.hooks.fails_repeatedly();
         self.is_pending
     }
 
@@ -180,6 +190,8 @@ impl Succession {
             .as_ref()
             .filter(|(_, passed)| one_line(&passed.to) == host)
         {
+            // The lock's timing leaves out the hook, for which the clients have waited too.
+            Some(_) if self.hooks.has_before_leader(host) => format!("{host} leads now"),
             Some((_, passed)) => format!("{host} leads now, {}", passed.describe()),
             None => format!("{host} leads now"),
         }

@@ -102,16 +102,19 @@ pub(super) async fn manual_vip_instructions(
         .await
         .ok()?;
     let hooks = &group.hooks;
+    let before_leader = hooks.before_leader.iter();
+    commands.add.splice(
+        ..0,
+        before_leader.map(|command| hook(group, HookKind::Leader, command)),
+    );
     let of_leader = hooks.on_leader.iter().chain(&hooks.on_address);
     commands
         .add
         .extend(of_leader.map(|command| hook(group, HookKind::Leader, command)));
-    commands.remove.extend(
-        hooks
-            .on_standby
-            .iter()
-            .map(|command| hook(group, HookKind::Standby, command)),
-    );
+    let of_standby = hooks.before_standby.iter().chain(&hooks.on_standby);
+    commands
+        .remove
+        .extend(of_standby.map(|command| hook(group, HookKind::Standby, command)));
     let block =
         |lines: &[String]| String::from_iter(lines.iter().map(|line| format!("    sudo {line}\n")));
     let back = format!("{UNDO_INSTRUCTIONS}{}", block(&commands.remove));

@@ -4,6 +4,8 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use super::page::Page;
+use vip_core::election::hook::Hook;
+
 use crate::config::{HookKind, Hooks};
 use crate::status::Role;
 use crate::status::change::Cause;
@@ -128,7 +130,8 @@ pub(super) fn hooks(page: &mut Page, rows: &[Counted<'_>]) {
     );
     let hooks = HookKind::ALL.map(HookKind::hook);
     for row in rows {
-        for hook in hooks.into_iter().chain([Hooks::ON_ADDRESS]) {
+        let on = hooks.into_iter().chain([Hooks::ON_ADDRESS]);
+        for hook in on.chain(Hook::ALL.map(Hook::name)) {
             for (done, result) in [(true, "done"), (false, "failed")] {
                 let count = row.hooks.get(hook, done);
                 let labels = [("hook", hook), ("result", result)];

@@ -51,14 +51,15 @@ impl Snapshot {
             && self.status.not_a_lock.is_none()
             && (not_leading.is_some() || had_reason)
         {
-            // Change only the reason, the settings and the time. The host may become a candidate again with the
-            // same session, and readers would then take findings from the time of its failure, such
-            // as a closed service port, for current ones.
+            // Change only the reason, the settings, the hooks and the time. The host may become a
+            // candidate again with the same session, and readers would then take findings from the
+            // time of its failure, such as a closed service port, for current ones.
             let mut report = match &stored {
                 Some(stored) => stored.clone(),
                 None => self.whole_report(now, checks)?.without_findings(),
             };
             report.settings = checks.settings.get(&self.about.group).cloned();
+            report.hooks = self.hook_report(checks);
             // The new time must not prolong an earlier report of a stray VIP.
             report.reasons.retain(|_| !had_stray_vip);
             report

@@ -88,6 +88,7 @@ impl Snapshot {
         let before = self.entries.replace(Arc::new(group.clone()));
         if before.as_ref().map(|before| &before.reports) != Some(&group.reports) {
             self.network_reports = Arc::new(self.parse_network_reports(group));
+            self.peer_hooks = self.parse_peer_hooks(group);
         }
         before.is_some_and(|before| {
             before.reports != group.reports

@@ -213,7 +213,8 @@ impl Snapshot {
             )
         });
         let mut unchecked = Vec::from_iter(unlisted.chain(checks.unchecked.iter().cloned()));
-        self.evaluate_hooks(checks, &mut reasons, &mut unchecked);
+        let mut notes = checks.unread_files.clone();
+        self.evaluate_hooks(checks, &mut reasons, &mut notes, &mut unchecked);
         if leads && !reasons.iter().any(|reason| reason.is(Kind::Route)) {
             let refused = lock(&self.about.address_counters.refused_routes);
             let remedy = "fix `routes`, or that host's network configuration";
@@ -274,7 +275,8 @@ impl Snapshot {
             unchecked,
             failing,
             not_leading: None,
-            notes: checks.unread_files.clone(),
+            notes,
+            hooks: self.hook_report(checks),
             warning: checks.warnings.get(&report.group).cloned(),
             address_answers: self.status.address_answers == Some(true)
                 && network

@@ -18,6 +18,7 @@ use super::links::Links;
 use super::network::NetworkReport;
 use super::servers::{Running, ServerFaults};
 use super::value::Reason;
+use crate::status::hook_report::HookReport;
 use crate::status::reported::{ReportedReason, Statement};
 use crate::status::{GroupReport, Role};
 use crate::wording::{self, Wording};
@@ -163,6 +164,9 @@ pub struct HostReport {
     /// `None` if the host manages the VIP itself.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) companion: Option<CompanionReport>,
+    /// `None` if the host has neither `before-leader` nor `before-standby`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) hooks: Option<HookReport>,
 }
 
 pub(super) type Reports<'a> = BTreeMap<&'a str, HostReport>;
@@ -348,6 +352,22 @@ impl HostReport {
         report
             .and_then(|report| report.failing.as_deref())
             .unwrap_or("its health check fails")
+    }
+
+    /// Returns whether the host leads, and keeps the VIP down while a hook runs.
+    pub(super) fn runs_hook(&self) -> bool {
+        self.hooks.iter().any(|hooks| hooks.running.is_some())
+    }
+
+    /// Returns what the hosts have reported about their hooks, by host name. Skips the reports that
+    /// are outdated at the Unix time `at`.
+    pub(crate) fn hooks_of_hosts(entries: &GroupRead, at: u64) -> BTreeMap<String, HookReport> {
+        let hooks = entries.reports.iter().filter_map(|(host, _)| {
+            let report = Self::stored(entries, host)?;
+            let is_recent = at.saturating_sub(report.at?) <= Self::OUTDATED;
+            Some((host.clone(), report.hooks.filter(|_| is_recent)?))
+        });
+        hooks.collect()
     }
 
     pub(super) fn probed_links(&self) -> Option<(&str, &Links)> {

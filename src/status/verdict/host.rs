@@ -71,13 +71,15 @@ pub(crate) fn reasons(store: &Wording, daemon: &GroupReport) -> Vec<Reason> {
         let remedy = format!("open the port in the firewall of {host}{or_move}");
         add(state, Kind::Firewall, &what, &remedy);
     }
-    // A leader may leave a VIP down on purpose, because the VIP is newly configured or another
-    // machine uses it. Its report already says so. Skip the generic "VIP is not up" problem then,
-    // which would advise a switchover.
+    // A leader may leave a VIP down on purpose, because a hook runs, the VIP is newly configured,
+    // or another machine uses it. Its report already says so. Skip the generic "VIP is not up"
+    // problem then, which would advise a switchover.
     let reported = report.map_or(&[][..], |report| &report.reasons);
-    let withholds = reported.iter().any(|reason| {
-        reason.state == Down && reason.is(Kind::NoAddress) || reason.is(Kind::NewAddress)
-    });
+    let runs_hook = report.is_some_and(|report| report.runs_hook());
+    let withholds = runs_hook
+        || reported.iter().any(|reason| {
+            reason.state == Down && reason.is(Kind::NoAddress) || reason.is(Kind::NewAddress)
+        });
     let removed = removed::addresses_of(daemon);
     let mut vips = daemon.addresses.iter().filter(|_| leads && !withholds);
     if let Some(vip) = vips.find(|vip| !vip.held && !removed.contains(&vip.address)) {

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use vip_core::election::candidate::{Candidate, Demotion, GroupRead, differ, is_demoted};
+use vip_core::election::hook::Hook;
 use vip_core::vip::leader_watch::Answerer;
 use vip_store::text::shell_word;
 
@@ -74,6 +75,7 @@ pub(super) fn evaluate(
         }
     }
     downgrade_local_probe_failure(facts, leader, reports, verdict);
+    let hook_time = hook_time(facts, leader, standbys.clone(), reports);
     let standby = standbys.min_by_key(|standby| Demotion::of(standby.priority));
     add_failing(entries, leader, standby, reports, verdict);
     verdict.notes.extend(warnings(reports));
@@ -86,9 +88,24 @@ pub(super) fn evaluate(
     add_reports(facts, election, leader, reports, verdict);
     let lock_delay = own.unwrap_or(standby?).lock_delay;
     evaluate_vouching(facts, election, leader, reports, verdict);
-    Some(failover_time(
-        facts, election, leader, lock_delay, reports, verdict,
-    ))
+    Some(hook_time + failover_time(facts, election, leader, lock_delay, reports, verdict))
+}
+
+/// Returns by how much hooks can prolong a failover: the leader's `before-standby`, which runs if
+/// its daemon survives the failure, and then the slowest `before-leader` of a standby. A host
+/// without a report is assumed to have this host's hooks.
+fn hook_time<'a>(
+    facts: &VerdictFacts<'_>,
+    leader: &str,
+    standbys: impl Iterator<Item = &'a Candidate>,
+    reports: &Reports<'_>,
+) -> Duration {
+    let timeout = |host: &str, hook| {
+        let report = reports.get(host).or(facts.own_report())?;
+        report.hooks.as_ref()?.timeout(hook)
+    };
+    let promotion = standbys.filter_map(|standby| timeout(&standby.value, Hook::BeforeLeader));
+    timeout(leader, Hook::BeforeStandby).unwrap_or_default() + promotion.max().unwrap_or_default()
 }
 
 /// Returns the problem to report if no standby could replace the leader. `absent` explains why each

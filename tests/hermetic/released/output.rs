@@ -226,8 +226,8 @@ async fn assert_hook_gets(role: HookKind, sample: &str) {
         on_leader: Some(command.clone()),
         on_standby: Some(command.clone()),
         on_fault: Some(command),
-        on_address: None,
         timeout: TIMEOUT,
+        ..Hooks::default()
     });
     let about = About {
         group: KEY.to_owned(),

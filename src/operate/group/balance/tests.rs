@@ -31,6 +31,7 @@ fn rebalance_never_moves_vip_to_an_unhealthy_or_lower_priority_host() {
         leader: Some("web1".to_owned()),
         lock: Lock::Held,
         switchover: None,
+        hooks: Default::default(),
         last_move: None,
         voters: Vec::new(),
         members: Vec::new(),

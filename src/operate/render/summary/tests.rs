@@ -34,6 +34,7 @@ fn group(number: usize) -> GroupView {
         leader: Some(leader.to_owned()),
         lock: Lock::Held,
         switchover: None,
+        hooks: Default::default(),
         last_move: None,
         voters: Vec::new(),
         members: Vec::new(),

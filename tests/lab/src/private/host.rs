@@ -24,7 +24,7 @@ const VARIABLES: [&str; 2] = ["etc/vip-elector/etcd/etcd.env", "run/vip-elector-
 
 const ETCD_UNIT: &str = include_str!("../../../../systemd/vip-elector-etcd.service");
 /// The `TimeoutStopSec` of the two units.
-const DAEMON_STOP_TIMEOUT: Duration = Duration::from_secs(30);
+const DAEMON_STOP_TIMEOUT: Duration = Duration::from_secs(45);
 const ETCD_STOP_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// What runs on the machines of a site.
