@@ -92,8 +92,8 @@ pub struct Options {
     pub gives_up: GiveUp,
     /// The health of this host, until an event changes it.
     pub health: Health,
-    /// Whether the group may be paused, for example because the previous process knew of a pause. A
-    /// leader then reads the group's keys before it steps down for a failed health check.
+    /// Whether the group may be paused. A leader then reads the group's keys before it steps down
+    /// for a failed health check.
     pub may_be_paused: bool,
     /// The hooks for which a move of the VIP waits, until
     /// [`Observation::Hooks`](super::Observation::Hooks) changes them.

@@ -85,9 +85,7 @@ impl World<'_> {
             host_state.gone = self.now;
         }
         for seat in &mut host_state.seats {
-            if let Some(election) = seat.election.take() {
-                seat.knew_pause |= election.machine.status().pause.is_some();
-            }
+            seat.election = None;
             seat.kernel.fence.forsake();
         }
         self.trace

@@ -178,7 +178,7 @@ impl World<'_> {
                 true => Health::Unknown,
                 false => self.fitness(seat),
             },
-            may_be_paused: self.hosts[seat].knew_pause,
+            may_be_paused: self.schedule.surroundings.has_pauses,
             hooks: self.schedule.surroundings.hooks,
             ..Options::default()
         }

@@ -1,6 +1,7 @@
 //! Pure: models an operator's pause, and checks that it keeps the VIP on the paused leader.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use vip_core::election::call::{Call, Change};
 use vip_core::election::candidate::GroupRead;
@@ -41,6 +42,16 @@ impl World<'_> {
         let key = entries::pause_key(self.key_in_use(group));
         if self.cluster.newest().has_key(&key) {
             self.submit_manually(Command::Delete(key));
+        }
+    }
+
+    /// Returns how much longer than other requests `call` takes. A restarted leader can confirm its
+    /// lock before it knows of the pause only if its first read of the group's keys is slow.
+    pub(super) fn delay_of_first_read(&mut self, call: &Call) -> Duration {
+        match self.schedule.surroundings.is_maintenance && *call == (Call::WatchGroup { index: 0 })
+        {
+            true => self.millis(0, 100),
+            false => Duration::ZERO,
         }
     }
 

@@ -54,6 +54,7 @@ impl World<'_> {
             let event = Event::Reply(Rc::clone(request), results.clone());
             self.after(pause + again, event);
         }
+        let pause = pause + self.delay_of_first_read(request.call());
         let at = self.now + pause + transit + self.network.store_delay(true, &mut self.draw);
         if at > request.times_out {
             self.schedule_timeout(request);

@@ -133,8 +133,6 @@ pub(super) struct SeatState {
     pub(super) hooks: HookState,
     /// When the host was drained, if it still is.
     pub(super) drained: Option<Duration>,
-    /// Whether a daemon of the host knew of a pause when it ended.
-    pub(super) knew_pause: bool,
 }
 
 /// The state of a group that spans all hosts.
