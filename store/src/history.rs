@@ -3,18 +3,22 @@
 //!
 //! The new leader appends the move, with the cause that it observed. The old leader adds why it
 //! stopped leading; the two writes may come in either order. If a third host has ended the session
-//! of an unresponsive leader, only that host knows the cause, and adds it.
+//! of an unresponsive leader, only that host knows the cause, and adds it. The history also lists
+//! when the group was paused.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use serde::{Deserialize, Serialize};
 use vip_base::calendar::{self, rfc3339};
 
-use crate::text::{cut, printable};
+use crate::text::{cut, json, printable};
 use crate::urls::cut_urls;
 
 /// How many changes of leader are kept in a group's history.
 pub const MOVES: usize = 50;
+
+/// How many beginnings and ends of pauses are kept in a group's history.
+const PAUSE_EVENTS: usize = 20;
 
 /// The longest history that is read or written, in bytes.
 const MAX_BYTES: usize = 16 * 1024;
@@ -56,6 +60,28 @@ impl Move {
     }
 }
 
+/// An entry of the history that says that a pause has begun or ended.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PauseEvent {
+    /// When it happened, in RFC 3339 format and by the clock of the machine that recorded it.
+    pub at: String,
+    /// What happened, as a sentence that names the operator and the reason.
+    pub what: String,
+}
+
+impl PauseEvent {
+    /// Returns an event that happens now.
+    pub fn now(what: String) -> Self {
+        let at = rfc3339(SystemTime::now());
+        Self { at, what }
+    }
+
+    fn sanitized(&self) -> Self {
+        let (at, what) = (line(&self.at), line(&self.what));
+        Self { at, what }
+    }
+}
+
 /// A leadership event that a host records in the group's history.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Event {
@@ -78,6 +104,8 @@ pub enum Event {
         /// When the last heartbeat from the deposed leader arrived.
         unreachable_since: SystemTime,
     },
+    /// A pause has begun or ended. Whoever changes the pause's key records this.
+    Pause(PauseEvent),
 }
 
 /// The users who requested a drain or a switchover, as recorded in the store.
@@ -126,6 +154,8 @@ impl PreviousEnd {
 pub struct History {
     /// The changes of leader, oldest first.
     pub moves: Vec<Move>,
+    /// The beginnings and ends of pauses, oldest first.
+    pub pauses: Vec<PauseEvent>,
     /// The name of the last leader and the reason why it stopped leading. They are kept here until
     /// the next leader adds the change of leader to `moves`.
     ended: Option<(String, Option<String>)>,
@@ -142,6 +172,8 @@ struct Wire {
     moves: Vec<(u64, Option<usize>, usize, Option<usize>)>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     ended: Option<(String, Option<String>)>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pauses: Vec<PauseEvent>,
 }
 
 /// Returns the key of a group's history. On etcd, a lock is read as the key range from
@@ -171,6 +203,11 @@ impl History {
         });
         Some(Self {
             moves: moves.collect::<Option<_>>()?,
+            pauses: Vec::from_iter(
+                newest_pauses(&wire.pauses)
+                    .iter()
+                    .map(PauseEvent::sanitized),
+            ),
             ended: wire
                 .ended
                 .map(|(host, why)| (line(&host), why.as_deref().map(line))),
@@ -179,11 +216,18 @@ impl History {
 
     /// Serializes the history, dropping the oldest moves that do not fit. All histories of a
     /// process share one size budget, which is divided by the number of `groups`. The latest move
-    /// is always included.
+    /// is always included. Pauses get at most a third of the space.
     pub(crate) fn to_bytes(&self, groups: usize) -> Vec<u8> {
         let capacity = MAX_BYTES.min(SHARED_BYTES / groups.max(1));
+        let mut pauses = newest_pauses(&self.pauses);
+        while let [_, newer @ ..] = pauses
+            && json(&pauses).len() > capacity / 3
+        {
+            pauses = newer;
+        }
         let mut wire = Wire {
             ended: self.ended.clone(),
+            pauses: pauses.to_vec(),
             ..Wire::default()
         };
         // Strings and numbers always serialise.
@@ -264,6 +308,12 @@ impl History {
                     leader,
                     unreachable_since,
                 } => self.depose(leader, &rfc3339(*unreachable_since)),
+                Event::Pause(event) => {
+                    let event = event.sanitized();
+                    if !self.pauses.contains(&event) {
+                        self.pauses.push(event);
+                    }
+                }
             }
         }
     }
@@ -357,6 +407,10 @@ impl History {
         };
         extend(cause, why);
     }
+}
+
+fn newest_pauses(all: &[PauseEvent]) -> &[PauseEvent] {
+    &all[all.len().saturating_sub(PAUSE_EVENTS)..]
 }
 
 fn unreachable_cause(leader: &str) -> String {

@@ -8,6 +8,9 @@ use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
+use crate::election::candidate::GroupRead;
+use crate::election::lock::{FORCED, LockState, VACANT};
+
 /// What the keys below the trigger key say about pausing the group.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PauseKeys {
@@ -39,4 +42,51 @@ pub struct PausedLeader {
     /// Whether the host is drained, which lets any other host lead. The host has to state this,
     /// because the other hosts do not read the key that drains a host in all its groups.
     pub is_drained: bool,
+}
+
+impl Pause {
+    /// Returns the only host that may take the lock, or `None` if the paused leader is unknown or
+    /// drained. `in_lock` is the [host that the lock names](host_in), and `is_drained` tells whether
+    /// a host is drained in this group.
+    ///
+    /// The name in the lock takes precedence, because a new leader needs a moment to record itself
+    /// in the pause's key.
+    pub(crate) fn reserves_lock_for<'a>(
+        &'a self,
+        in_lock: Option<&'a str>,
+        is_drained: impl Fn(&str) -> bool,
+    ) -> Option<&'a str> {
+        let recorded = self.leader.as_ref();
+        let host = in_lock.or(recorded.map(|leader| leader.value.as_str()))?;
+        let says_drained = recorded.is_some_and(|leader| leader.value == host && leader.is_drained);
+        (!is_drained(host) && !says_drained).then_some(host)
+    }
+}
+
+impl GroupRead {
+    /// Returns the only host that may take `lock`. Returns `None` if the group is not paused, or if
+    /// the paused leader is unknown or drained.
+    pub fn paused_leader<'a>(&'a self, lock: &'a LockState) -> Option<&'a str> {
+        let is_drained = |host: &str| self.drained.iter().any(|drained| drained == host);
+        let pause = self.pause.current.as_ref()?;
+        pause.reserves_lock_for(host_in(lock), is_drained)
+    }
+}
+
+/// Returns the host that holds `lock`, or that has lost it without releasing it.
+pub(crate) fn host_in(lock: &LockState) -> Option<&str> {
+    match lock {
+        LockState::Held {
+            value,
+            is_marked: true,
+            ..
+        }
+        | LockState::Abandoned { value, .. } => {
+            Some(value.as_str()).filter(|name| ![VACANT, FORCED].contains(name))
+        }
+        LockState::Held { .. }
+        | LockState::Missing
+        | LockState::Released { .. }
+        | LockState::NotALock { .. } => None,
+    }
 }

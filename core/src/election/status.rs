@@ -124,6 +124,10 @@ pub struct PauseStatus {
     /// The only host that may take the lock. `None` if any host may, because the paused leader is
     /// unknown or drained.
     pub reserved_for: Option<String>,
+    /// Whether this host must leave the lock to the paused leader.
+    pub bars_this_host: bool,
+    /// Whether this host may lead although its health check fails, because it is the paused leader.
+    pub excuses_health: bool,
 }
 
 /// A machine that answers for one of the group's VIPs although it should not.

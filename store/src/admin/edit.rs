@@ -2,8 +2,11 @@
 
 use std::net::IpAddr;
 
+use vip_core::election::pause::Pause;
+
 use crate::admin::Attribution;
-use crate::entries::held_key;
+use crate::entries::pause::PauseNote;
+use crate::entries::{held_key, pause_key};
 
 /// A write or deletion of one key. Each store translates it into a transaction.
 #[derive(Clone, Debug)]
@@ -52,6 +55,18 @@ impl<'a> Edit<'a> {
         Self::put(group, held_key(group, address), content)
     }
 
+    /// Returns a write that pauses `group`, or replaces the note of its `current` pause. The write
+    /// fails if the pause's key has changed since it was read.
+    pub fn pause(group: &'a str, note: &PauseNote, current: Option<&Pause>) -> Self {
+        let content = note.to_bytes(current.and_then(|pause| pause.leader.as_ref()));
+        Self::put(group, pause_key(group), content).if_at(current.map_or(0, |pause| pause.index))
+    }
+
+    /// Returns a deletion that ends the pause of `group`.
+    pub fn unpause(group: &'a str) -> Self {
+        Self::delete(group, pause_key(group))
+    }
+
     /// Returns a write that creates the drain key of `host`, which bars the host from leading.
     /// `key_of` maps a host's name to its drain key.
     ///
@@ -71,7 +86,8 @@ impl<'a> Edit<'a> {
     }
 
     /// Makes the edit a compare-and-swap: it succeeds only if the key still has this index.
-    pub(crate) const fn if_at(mut self, index: u64) -> Self {
+    #[must_use]
+    pub const fn if_at(mut self, index: u64) -> Self {
         self.index = Some(index);
         self
     }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use vip_core::election::call::Failure;
+use vip_core::election::call::{Failure, FailureKind};
 use vip_core::sharing::OPERATIONS;
 
 use super::AnyAdmin;
@@ -10,9 +10,12 @@ use crate::admin::Attribution;
 use crate::entries::{drain_key, host_drain_key, requester_key};
 use crate::etcd::lock::index_at;
 use crate::follow::Key;
-use crate::history::{Event, History, Requesters, key};
+use crate::history::{Event, History, PauseEvent, Requesters, key};
 
 const TIMEOUT: Duration = Duration::from_secs(3);
+
+/// How often a pause is written to a history that hosts keep changing at the same time.
+const PAUSE_ATTEMPTS: usize = 5;
 
 impl AnyAdmin {
     /// Returns the history of each group: empty if its history key is missing, and `None` if the
@@ -96,6 +99,35 @@ impl AnyAdmin {
             }
         }
         results
+    }
+
+    /// Adds `event` to the history of each group in `affected`. `groups` is as in
+    /// [`add_to_histories`](Self::add_to_histories).
+    ///
+    /// # Errors
+    ///
+    /// Returns the first failure. Some of the histories may have been written.
+    pub async fn record_pause(
+        &self,
+        affected: &[&str],
+        event: PauseEvent,
+        groups: usize,
+    ) -> Result<(), Failure> {
+        let events = [Event::Pause(event)];
+        for some in affected.chunks(OPERATIONS) {
+            let updates = Vec::from_iter(some.iter().map(|group| (*group, "", &events[..])));
+            for attempt in 1..=PAUSE_ATTEMPTS {
+                // A history that already has the event is not written again.
+                let results = self.add_to_histories(&updates, groups).await;
+                match results.into_iter().find_map(Result::err) {
+                    None => break,
+                    Some(failure)
+                        if failure.kind == FailureKind::Changed && attempt < PAUSE_ATTEMPTS => {}
+                    Some(failure) => return Err(failure),
+                }
+            }
+        }
+        Ok(())
     }
 
     /// Looks up which user drained each host, so that the history can name that user.

@@ -246,3 +246,24 @@ fn history_attributes_switchover_only_to_user_who_made_that_request() {
         assert_eq!(history.moves[0].why(), cause);
     }
 }
+
+#[test]
+fn pauses_are_recorded_once_and_leave_room_for_moves() {
+    let paused = |number: u64| {
+        Event::Pause(PauseEvent {
+            at: rfc3339(time(number)),
+            what: format!("paused by ada: {number:0100}"),
+        })
+    };
+    let mut history = History::default();
+    let first = began(1, None, PreviousEnd::Lost);
+    let events = (0..30).flat_map(|number| [paused(number), paused(number)]);
+    let events = Vec::from_iter([first].into_iter().chain(events));
+    history.add("a", &events, &Requesters::default());
+    assert_eq!(history.pauses.len(), 30);
+    for (groups, kept) in [(1, PAUSE_EVENTS), (100, 1), (1000, 0)] {
+        let stored = History::parse(&history.to_bytes(groups)).unwrap();
+        assert_eq!(stored.pauses, history.pauses[30 - kept..], "{groups}");
+        assert_eq!(stored.moves, history.moves);
+    }
+}

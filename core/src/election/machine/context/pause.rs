@@ -17,6 +17,8 @@ impl MachineContext {
         Some(PauseStatus {
             index: self.current_pause()?.index,
             reserved_for: self.lock_reserved_for().map(Into::into),
+            bars_this_host: self.is_barred_by_pause(),
+            excuses_health: self.is_excused_by_pause(),
         })
     }
 
@@ -87,10 +89,9 @@ impl MachineContext {
 
     /// Returns the paused leader, unless it is drained.
     fn lock_reserved_for(&self) -> Option<&str> {
-        let recorded = self.current_pause()?.leader.as_ref();
-        let host = self.pause.leader()?;
-        let is_drained = self.group.is_drained(host)
-            || recorded.is_some_and(|leader| leader.value == host && leader.is_drained);
-        (!is_drained).then_some(host)
+        self.current_pause()?
+            .reserves_lock_for(self.pause.host_in_lock(), |host| {
+                self.group.is_drained(host)
+            })
     }
 }

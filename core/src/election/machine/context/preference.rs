@@ -15,11 +15,14 @@ use crate::election::time::Timestamp;
 
 impl MachineContext {
     /// Returns the reasons for which this host ranks below its configured priority.
+    ///
+    /// A paused leader whose check fails lowers its priority too. That tells commands at once that
+    /// the end of the pause would move the VIP.
     pub(crate) fn demotion(&self) -> Demotion {
         Demotion {
             lacks_vip_manager: self.vip_manager.cannot_add_vip()
                 && self.keeps(Rule::StoppedVipManagerRanksLast),
-            is_failing: self.health.is_failing(),
+            is_failing: self.health.is_failing() || self.is_excused_by_pause(),
         }
     }
 

@@ -5,8 +5,8 @@
 
 use alloc::string::String;
 
-use crate::election::lock::{FORCED, LockState, VACANT};
-use crate::election::pause::Pause;
+use crate::election::lock::LockState;
+use crate::election::pause::{Pause, host_in};
 
 #[derive(Debug, Default)]
 pub(crate) struct PauseView {
@@ -42,17 +42,9 @@ impl PauseView {
         self.is_outdated
     }
 
-    /// Returns the name of the paused leader, or `None` if there is no pause or that host is
-    /// unknown.
-    ///
-    /// The name in the lock takes precedence, because a new leader needs a moment to record itself
-    /// in the pause's key.
-    pub(crate) fn leader(&self) -> Option<&str> {
-        let recorded = self.pause.as_ref()?.leader.as_ref();
-        let (_, in_lock) = &self.lock;
-        in_lock
-            .as_deref()
-            .or(recorded.map(|leader| leader.value.as_str()))
+    /// Returns the host that the lock named when this host last saw it.
+    pub(crate) fn host_in_lock(&self) -> Option<&str> {
+        self.lock.1.as_deref()
     }
 
     pub(crate) fn record_read(&mut self, pause: Option<Pause>) {
@@ -67,20 +59,8 @@ impl PauseView {
 
     /// Records the state of the lock, as this host sees it as a standby.
     pub(crate) fn record_lock(&mut self, state: &LockState) {
-        let name = match state {
-            LockState::Held {
-                value,
-                is_marked: true,
-                ..
-            }
-            | LockState::Abandoned { value, .. } => Some(value),
-            LockState::Held { .. }
-            | LockState::Missing
-            | LockState::Released { .. }
-            | LockState::NotALock { .. } => None,
-        };
-        let name = name.filter(|name| ![VACANT, FORCED].contains(&name.as_str()));
-        let lock = (state.index(), name.cloned());
+        let name = host_in(state);
+        let lock = (state.index(), name.map(String::from));
         if self.pause.is_some() && name.is_none() && lock != self.lock {
             (self.is_outdated, self.wants_read) = (true, true);
         }

@@ -192,3 +192,44 @@ fn host_drained_in_all_groups_says_so_in_pause() {
         Call::Change(Change::RecordPausedLeader { leader, session: None, .. }) if leader.is_drained
     )));
 }
+
+#[test]
+fn unhealthy_paused_leader_lowers_its_priority() {
+    let is_demoting = |bench: &Bench| {
+        let mut calls = bench.in_flight.iter();
+        calls.any(|(_, call)| matches!(call, Call::Change(Change::RegisterDemoted(..))))
+    };
+    let mut bench = paused_leader(Some("web1"));
+    while let Some(op) = bench.remove(Kind::RegisterCandidate) {
+        let result = Ok(Answer::Done);
+        bench.step(Event::Completed { op, result });
+    }
+    assert!(!is_demoting(&bench));
+    bench.step(ill());
+    assert!(is_demoting(&bench), "{:?}", bench.in_flight);
+}
+
+#[test]
+fn restarted_unhealthy_leader_keeps_vip_until_it_has_read_whether_group_is_paused() {
+    for (read, stays) in [
+        (paused(20, Some("web1")), true),
+        (fixtures::group_read(others()), false),
+    ] {
+        let mut bench = Bench::of(Params {
+            previous_session: adoptable(),
+            options: Options {
+                may_be_paused: true,
+                health: Health::Bad("down".into()),
+                ..options()
+            },
+            ..params(LeaseParams::managed(D, T))
+        });
+        bench.on();
+        let found = Answer::Found(Some(SessionId::new("ours")));
+        bench.answer(Kind::FindSession, Ok(found));
+        bench.answer_read(held(9, "ours"));
+        assert!(bench.leads());
+        show(&mut bench, read);
+        assert_eq!(bench.leads(), stays);
+    }
+}
