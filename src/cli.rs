@@ -19,6 +19,7 @@ use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::net::IpAddr;
 use std::path::PathBuf;
+use std::time::Duration;
 
 use clap::error::ErrorKind;
 use clap::{ArgMatches, FromArgMatches};
@@ -62,6 +63,10 @@ pub struct Cli {
     pub to: Option<String>,
     pub daemon: Option<String>,
     pub(crate) before: Option<Restart>,
+    /// How long a pause lasts.
+    pub duration: Option<Duration>,
+    /// The reason for a pause.
+    pub reason: Option<String>,
     pub check: bool,
     pub force: bool,
     pub json: bool,
@@ -158,7 +163,13 @@ impl Cli {
     /// Returns the group names given as positional arguments.
     pub(crate) fn groups(&self) -> &[String] {
         match self.command {
-            Some(Command::Status | Command::History | Command::Failover) => &self.names,
+            Some(
+                Command::Status
+                | Command::History
+                | Command::Failover
+                | Command::Pause
+                | Command::Unpause,
+            ) => &self.names,
             Some(Command::Switchover) => self.names.get(1..).unwrap_or_default(),
             Some(_) | None => &[],
         }
@@ -181,6 +192,8 @@ impl Cli {
             to: texts("to").last(),
             daemon: texts("daemon").last(),
             before: flags::values(matches, "before").last().copied(),
+            duration: flags::values(matches, "for").last().copied(),
+            reason: texts("reason").last(),
             check: is_set("check"),
             force: is_set("force"),
             json: is_set("json"),

@@ -11,6 +11,7 @@ mod key_only;
 mod load_config;
 mod monitor;
 mod operator;
+mod pause;
 mod serve;
 mod status;
 mod target;
@@ -24,7 +25,7 @@ pub use self::monitor::report_check_usage_error;
 pub use self::serve::report_failure_to_systemd;
 use crate::cli::{self, Cli, Command, output};
 use crate::config::Problems;
-use crate::operate::{self, OperatorCommand, Reload, SettingsError};
+use crate::operate::{self, OperatorCommand, PauseCommand, Reload, SettingsError};
 use crate::process::privileges;
 
 /// Runs the subcommand, or the daemon if no subcommand was given.
@@ -63,6 +64,11 @@ pub fn run(cli: &Cli) -> anyhow::Result<ExitCode> {
         }),
         Some(Command::Drain) => operate(OperatorCommand::Drain(host)),
         Some(Command::Resume) => operate(OperatorCommand::Resume(host)),
+        Some(Command::Pause) => {
+            let (duration, reason) = (cli.duration, cli.reason.clone());
+            pause::run(cli, &PauseCommand::Pause { duration, reason }, &host_name)
+        }
+        Some(Command::Unpause) => pause::run(cli, &PauseCommand::Unpause, &host_name),
         Some(Command::Retire) => operate(OperatorCommand::Retire(host.unwrap_or_default())),
         Some(Command::Rebalance) => operate(OperatorCommand::Rebalance),
     };

@@ -235,15 +235,14 @@ async fn publish_sums(
             healths.publish(configured.groups.iter().map(|group| {
                 let id = group.check_id.as_deref();
                 let check = id.map(|id| poll::counted(polled.get(id), only_warns));
-                let of_host = [
-                    probes.health(&group.group),
-                    catalog.maintenance(id),
-                    drain.clone(),
-                ];
-                (
-                    group.group.as_str(),
-                    evaluate::sum(of_host.into_iter().chain(check)),
-                )
+                let of_host = [probes.health(&group.group), catalog.maintenance(id)];
+                // A paused leader ignores a failing check but not a drain, so the check must not
+                // hide a drain, even one that has not been read yet.
+                let health = match *drain == Health::Good {
+                    true => evaluate::sum(of_host.into_iter().chain(check)),
+                    false => drain.clone(),
+                };
+                (group.group.as_str(), health)
             }))
         };
         log::changes(configured.groups.len(), changes);

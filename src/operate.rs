@@ -1,5 +1,6 @@
-//! Driver: the operator commands `status`, `switchover`, `failover`, `drain`, `resume`, `retire`
-//! and `rebalance`. They run on any host that can reach the store, and access it through [`Admin`].
+//! Driver: the operator commands `status`, `switchover`, `failover`, `drain`, `resume`, `pause`,
+//! `unpause`, `retire` and `rebalance`. They run on any host that can reach the store, and access it
+//! through [`Admin`].
 //!
 //! Each command is a short-lived process, and needs no daemon on its own host. A command writes the
 //! operator's request below the trigger key, which every daemon watches, and then waits until the
@@ -12,6 +13,7 @@ mod group;
 mod handovers;
 mod history;
 mod local;
+mod pause;
 mod pick;
 mod rebalance;
 mod refuse;
@@ -56,6 +58,7 @@ pub(crate) use self::local::service::{failed_starts, installed_files, start_mach
 pub(crate) use self::local::settings::names_a_group;
 pub(crate) use self::local::settings::{Settings, SettingsError};
 pub(crate) use self::local::settings::{stopped_daemons, stopped_services};
+pub(crate) use self::pause::{PauseCommand, PausePlan};
 pub(crate) use self::pick::listed;
 pub(crate) use self::reload::Reload;
 pub(crate) use self::render::reasons::without_numbers;

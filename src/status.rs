@@ -18,6 +18,7 @@ pub(crate) mod observed_hosts;
 pub(crate) mod overview;
 mod page;
 mod page_context;
+pub mod pause;
 mod pauses;
 mod problems;
 mod readiness;
@@ -174,6 +175,9 @@ pub struct GroupReport {
     /// Whether an operator has drained this host.
     #[serde(default)]
     pub drained: bool,
+    /// The group's pause, if an operator has paused it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pause: Option<pause::PauseReport>,
     /// The group's VIPs, each with whether this host holds it. Empty without `--manage-vip`.
     pub addresses: Vec<Address>,
     /// Another machine that has recently claimed one of the VIPs that this host holds.

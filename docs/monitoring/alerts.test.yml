@@ -29,6 +29,32 @@ tests:
               summary: "a group is down, according to web2"
               description: "Run `vip-elector status` on that host to see the cause and the fix."
 
+  # A pause raises an alert only after an hour, even if a host restarts meanwhile.
+  - interval: 1m
+    input_series:
+      - { series: 'vip_elector_verdict{instance="web1",group="vip"}', values: '1x70' }
+      - { series: 'vip_elector_paused{instance="web1",group="vip"}', values: '1x70' }
+      - { series: 'vip_elector_paused{instance="web2",group="vip"}', values: '1x30 0 1x38' }
+      - { series: 'vip_elector_groups_paused{instance="web3"}', values: '2x70' }
+    alert_rule_test:
+      - { eval_time: 55m, alertname: VipElectorNotReady }
+      - { eval_time: 55m, alertname: VipElectorPaused }
+      - { eval_time: 55m, alertname: VipElectorGroupsPaused }
+      - eval_time: 65m
+        alertname: VipElectorPaused
+        exp_alerts:
+          - exp_labels: { severity: warning, group: vip }
+            exp_annotations:
+              summary: "vip has been paused for over an hour, and cannot fail over"
+              description: "Run `vip-elector status` to see who paused it and why. `vip-elector unpause` ends the pause."
+      - eval_time: 65m
+        alertname: VipElectorGroupsPaused
+        exp_alerts:
+          - exp_labels: { severity: warning, instance: web3 }
+            exp_annotations:
+              summary: "web3 has had paused groups for over an hour"
+              description: "Run `vip-elector status` to see who paused them and why. `vip-elector unpause` ends the pause."
+
   # No alert fires if a handover briefly appears as two leaders because of scrape timing.
   - interval: 15s
     input_series:

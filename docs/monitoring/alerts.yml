@@ -25,13 +25,22 @@ groups:
           description: "Run `vip-elector status` on that host to see the cause and the fix."
 
       - alert: VipElectorNotReady
-        expr: vip_elector_verdict > 0
+        expr: vip_elector_verdict > 0 unless vip_elector_paused == 1
         for: 5m
         labels:
           severity: warning
         annotations:
           summary: "a failover of {{ or $labels.group `a group` }} may not work, according to {{ $labels.instance }}"
           description: "Run `vip-elector status` on that host to see the cause and the fix."
+
+      - alert: VipElectorPaused
+        expr: max by (group) (vip_elector_paused) == 1
+        for: 1h
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.group }} has been paused for over an hour, and cannot fail over"
+          description: "Run `vip-elector status` to see who paused it and why. `vip-elector unpause` ends the pause."
 
       # The alert waits 30 s, because scrapes taken during a handover may show both the old and the
       # new leader.
@@ -238,6 +247,15 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} sees no leader in {{ $value }} groups"
           description: "Their VIPs are probably down. Run `vip-elector status` on that host to see which groups, and why."
+
+      - alert: VipElectorGroupsPaused
+        expr: vip_elector_groups_paused > 0
+        for: 1h
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} has had paused groups for over an hour"
+          description: "Run `vip-elector status` to see who paused them and why. `vip-elector unpause` ends the pause."
 
       - alert: VipElectorGroupsWithoutAddress
         expr: vip_elector_groups_without_address > 0

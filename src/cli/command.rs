@@ -1,9 +1,13 @@
 //! Pure: defines the subcommands that use a daemon's configuration, such as `status` and `drain`,
 //! with their flags and help.
 
+use std::time::Duration;
+
 use clap::{Arg, ArgAction, ValueEnum, value_parser};
+use vip_store::entries::pause::MAX_REASON;
 
 use super::flags::{add_hidden, argument, switch, with_value};
+use crate::config::duration;
 use crate::config::options::{self, CONFIG, CONFIG_DIR, DCS_TYPE, INTERFACE, IP, TRIGGER_KEY};
 
 /// A subcommand of `vip-elector`, other than the setup commands. Without a subcommand, the election
@@ -16,6 +20,8 @@ pub enum Command {
     Failover,
     Drain,
     Resume,
+    Pause,
+    Unpause,
     Retire,
     Rebalance,
     Doctor,
@@ -34,13 +40,15 @@ pub(crate) enum Restart {
 
 impl Command {
     /// All commands.
-    pub const ALL: [Self; 13] = [
+    pub const ALL: [Self; 15] = [
         Self::Status,
         Self::History,
         Self::Switchover,
         Self::Failover,
         Self::Drain,
         Self::Resume,
+        Self::Pause,
+        Self::Unpause,
         Self::Retire,
         Self::Rebalance,
         Self::Doctor,
@@ -95,6 +103,8 @@ impl Command {
             Self::Failover => ("failover", failover),
             Self::Drain => ("drain", drain),
             Self::Resume => ("resume", resume),
+            Self::Pause => ("pause", pause),
+            Self::Unpause => ("unpause", unpause),
             Self::Retire => ("retire", retire),
             Self::Rebalance => ("rebalance", rebalance),
             Self::Doctor => ("doctor", doctor),
@@ -220,6 +230,55 @@ fn resume(command: clap::Command) -> clap::Command {
             "sudo vip-elector resume web1",
             "sudo vip-elector resume --ip 192.0.2.10",
         ]))
+}
+
+fn pause(command: clap::Command) -> clap::Command {
+    let duration = with_value(
+        "for",
+        "DURATION",
+        "End the pause after this time, such as 30m or 2h, even if the VIP then moves",
+    );
+    let reason = with_value("reason", "TEXT", "Why; status and history show this");
+    command
+        .about("Prevent failovers until you run unpause, even across reboots")
+        .before_help(
+            "The leader keeps the VIP even if its health check fails. If the leader stops or crashes, the VIP\n\
+             is down until that host is back. Only switchover and drain move the VIP to another host.",
+        )
+        .arg(groups("Pause only these groups [default: all]"))
+        .args([duration.value_parser(pause_duration), reason.value_parser(pause_reason)])
+        .args(target())
+        .after_help(examples(&["sudo vip-elector pause", "sudo vip-elector pause db --for 2h --reason upgrade"]))
+}
+
+fn pause_duration(text: &str) -> Result<Duration, String> {
+    match duration::parse(text) {
+        Ok(Duration::ZERO) => Err("omit --for to pause until `vip-elector unpause`".to_owned()),
+        Ok(duration) => Ok(duration),
+        Err(duration::ParseError::NoUnit { number, .. }) => {
+            Err(format!("it has no unit; use {number}m or {number}h"))
+        }
+        Err(why) => Err(format!("it {why}")),
+    }
+}
+
+fn pause_reason(text: &str) -> Result<String, String> {
+    match text.len() <= MAX_REASON {
+        true => Ok(text.to_owned()),
+        false => Err(format!("it is longer than {MAX_REASON} bytes")),
+    }
+}
+
+fn unpause(command: clap::Command) -> clap::Command {
+    command
+        .about("Allow failovers again after a pause")
+        .before_help(
+            "The command refuses if the VIP would then move or go down. On a terminal, it asks instead.",
+        )
+        .arg(groups("Unpause only these groups [default: all]"))
+        .arg(switch("force", "Unpause even if the VIP would move or go down"))
+        .args(target())
+        .after_help(examples(&["sudo vip-elector unpause"]))
 }
 
 fn retire(command: clap::Command) -> clap::Command {

@@ -25,6 +25,8 @@ const GROUPS: [(&str, &[&str]); 4] = [
             "failover",
             "drain",
             "resume",
+            "pause",
+            "unpause",
             "retire",
             "rebalance",
             "reload",

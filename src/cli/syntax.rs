@@ -55,7 +55,12 @@ pub(super) fn is_command(word: &str) -> bool {
 /// Returns whether `word` is probably a mistyped command, which must not start a daemon.
 pub(super) fn resembles_command(word: &str) -> bool {
     let is_similar = |command: &Command| strsim::jaro(command.name(), word) > SIMILAR;
-    Command::ALL.iter().any(is_similar)
+    Command::ALL.iter().any(is_similar) || means_maintenance(word)
+}
+
+/// Returns whether `word` is the name that other tools have for `pause` or `drain`.
+pub(super) fn means_maintenance(word: &str) -> bool {
+    word.starts_with("maint")
 }
 
 /// Returns whether the flag with this name takes the next argument as its value.

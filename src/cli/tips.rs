@@ -3,7 +3,7 @@
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 
 use super::command::Command;
-use super::root;
+use super::{root, syntax};
 use crate::config::keepalived::instead_of;
 use crate::config::options;
 
@@ -18,14 +18,43 @@ pub(super) fn improve(mut error: clap::Error) -> clap::Error {
         let tips = ContextValue::StyledStrs(vec![tip.into()]);
         error.insert(ContextKind::Suggested, tips);
     }
-    // clap suggests a command for `stauts`, but not for `help stauts`.
-    if let Some(ContextValue::String(word)) = error.get(ContextKind::InvalidSubcommand)
-        && let Err(mut alone) = root::command().try_get_matches_from(["vip-elector", word])
-        && let Some(similar) = alone.remove(ContextKind::SuggestedSubcommand)
-    {
-        error.insert(ContextKind::SuggestedSubcommand, similar);
+    if let Some(ContextValue::String(word)) = error.get(ContextKind::InvalidSubcommand) {
+        let similar = similar_commands(word);
+        error.remove(ContextKind::SuggestedSubcommand);
+        if !similar.is_empty() {
+            error.insert(
+                ContextKind::SuggestedSubcommand,
+                ContextValue::Strings(similar),
+            );
+        }
     }
     error
+}
+
+/// Returns the commands to suggest for the unknown command `word`. clap's own suggestions include
+/// hidden commands, and are missing after `help`.
+fn similar_commands(word: &str) -> Vec<String> {
+    if syntax::means_maintenance(word) {
+        return [Command::Pause, Command::Drain]
+            .map(|command| command.name().to_owned())
+            .into();
+    }
+    let root = root::command();
+    let failed = root
+        .clone()
+        .try_get_matches_from(["vip-elector", word])
+        .err();
+    let Some(ContextValue::Strings(mut similar)) =
+        failed.and_then(|mut error| error.remove(ContextKind::SuggestedSubcommand))
+    else {
+        return Vec::new();
+    };
+    similar.retain(|name| {
+        !root
+            .find_subcommand(name)
+            .is_some_and(clap::Command::is_hide_set)
+    });
+    similar
 }
 
 fn tip(name: &str) -> Option<String> {

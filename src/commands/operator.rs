@@ -63,7 +63,7 @@ pub(super) fn run(
 
 /// Adds the config files of this host's stopped daemons to `all`, since those daemons could lead
 /// once they start again. Returns `false` if the groups of a stopped daemon are unknown.
-fn add_stopped(all: &mut Vec<Settings>, cli: &Cli) -> bool {
+pub(super) fn add_stopped(all: &mut Vec<Settings>, cli: &Cli) -> bool {
     let Some(stopped) = operate::stopped_daemons(cli) else {
         operate::warn(
             "WARNING: no response from systemd, so the groups of any stopped daemon are skipped",
@@ -195,7 +195,7 @@ pub(super) fn usable_target(settings: &Settings, host_name: &str) -> anyhow::Res
     })
 }
 
-fn consent(cli: &Cli) -> Consent {
+pub(super) fn consent(cli: &Cli) -> Consent {
     match io::stdin().is_terminal() && io::stdout().is_terminal() {
         _ if cli.force => Consent::Given,
         _ if cli.unless_last => Consent::Refused,
@@ -205,12 +205,16 @@ fn consent(cli: &Cli) -> Consent {
 }
 
 /// Returns the operator as `user@host`.
-fn who(host_name: &str) -> String {
+pub(super) fn who(host_name: &str) -> String {
     let user = std::env::var("SUDO_USER").or_else(|_| std::env::var("USER"));
     format!("{}@{host_name}", user.as_deref().unwrap_or("root"))
 }
 
-const fn context<'a>(settings: &Settings, consent: Consent, who: &'a str) -> CommandContext<'a> {
+pub(super) const fn context<'a>(
+    settings: &Settings,
+    consent: Consent,
+    who: &'a str,
+) -> CommandContext<'a> {
     CommandContext {
         consent,
         who,

@@ -186,6 +186,7 @@ fn options(config: &Config, group: &Group, machine: Option<MachineId>) -> Option
         probes: true,
         probes_before_adding: config.manage_vip && config.address_options.probes_hosts,
         health: Health::Unknown,
+        may_be_paused: true,
         ..Options::default()
     }
 }

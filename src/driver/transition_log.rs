@@ -16,6 +16,7 @@ use crate::logging::{REPEATED, TRANSITION, code};
 use crate::status::mistakes::{
     CUT_OFF, IF_CUT_OFF, IF_MISMATCHED, IF_OCCUPIED, IF_STILL_HELD, STILL_HELD, list,
 };
+use crate::status::why::is_excused;
 use crate::wording;
 
 /// If a timer fires at least this late and the leader's lease has expired, the log names a process
@@ -146,6 +147,7 @@ pub(super) fn log(group: &str, now: Timestamp, before: &Status, after: &Status) 
         );
     }
     log_takeover(group, before, after);
+    log_operators_pause(group, before, after);
     log_mistakes(group, before, after);
     log_unanswered(group, before, after);
     log_voter_support(
@@ -242,6 +244,27 @@ fn log_takeover(group: &str, before: &Status, after: &Status) {
             session = %leader.session,
             silent_ms = millis(*silence),
             "no heartbeat received from the leader {done}"
+        );
+    }
+}
+
+/// Logs the beginning and the end of an operator's pause, and when the pause keeps an unhealthy
+/// host eligible.
+fn log_operators_pause(group: &str, before: &Status, after: &Status) {
+    match (&before.pause, &after.pause) {
+        (None, Some(pause)) => info!(
+            target: TRANSITION,
+            group,
+            leader = pause.reserved_for,
+            "the group is paused, and does not fail over until you run `vip-elector unpause`"
+        ),
+        (Some(_), None) => info!(target: TRANSITION, group, "the group is no longer paused"),
+        (None, None) | (Some(_), Some(_)) => {}
+    }
+    if is_excused(after) && !is_excused(before) {
+        info!(
+            group,
+            "this host may lead although it is not healthy, because the group is paused"
         );
     }
 }

@@ -5,6 +5,7 @@ use vip_core::election::status::{Outcome, Phase, Status, StoreOperation};
 
 use crate::config::HookKind;
 use crate::status::snapshot::Snapshot;
+use crate::status::why::is_excused;
 use crate::wording;
 
 pub(super) const HOLDS_LOCK: &str = "this host holds the lock";
@@ -194,7 +195,9 @@ fn fault(status: &Status) -> Option<String> {
         let blocker = wording::of_core(blocker);
         return Some(format!("this host cannot hold the VIP: {blocker}"));
     }
-    if let Health::Bad(reason) = &status.health {
+    if let Health::Bad(reason) = &status.health
+        && !is_excused(status)
+    {
         return Some(format!("this host is not healthy: {reason}"));
     }
     let problem = status.problem.as_ref()?;

@@ -218,7 +218,7 @@ fn affected(
 }
 
 /// Asks a question on the terminal. Fails with the message `refused` unless the answer is yes.
-fn confirm(prompt: &str, refused: String) -> Result<(), Error> {
+pub(super) fn confirm(prompt: &str, refused: String) -> Result<(), Error> {
     write(&format!("{prompt} [y/N] "))?;
     let mut answer = String::new();
     let _ = io::stdin().lock().read_line(&mut answer);

@@ -81,6 +81,14 @@ impl<S: Admin> Operator<'_, S> {
             .write_drain(only, host, &attribution, &expected_successors)
             .await?;
         let following = async {
+            if has_host_key {
+                // The other hosts do not read the host-wide key. They would go on waiting for a
+                // paused leader that is down.
+                let paused = groups_where(views, |view| view.paused_leader() == Some(host));
+                self.store()
+                    .drain_each(&paused, host, &attribution, REQUEST_TIMEOUT)
+                    .await?;
+            }
             let mut open = Vec::from_iter(&mut all);
             if only.is_none() {
                 open = self
@@ -127,7 +135,7 @@ impl<S: Admin> Operator<'_, S> {
     ) -> Result<bool, Error> {
         let store = self.store();
         if let Some(view) = only {
-            if !refuse::is_drained(view, host) {
+            if !refuse::is_drained(view, host) || view.paused_leader() == Some(host) {
                 let written = store.drain(
                     &view.group,
                     host,

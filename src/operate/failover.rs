@@ -118,7 +118,14 @@ impl<S: Admin> Operator<'_, S> {
             let daemon = daemons.get(key);
             let new = daemon.and_then(|daemon| plan::new_vip_wait(&read.entries.read, daemon));
             let voters = read.entries.read.voters.as_ref().map(|read| &read.voters);
-            match plan::wait(&lock, voters, daemon, &group.unmanaged, has_address) {
+            let awaited = read.entries.read.paused_leader(&lock);
+            let awaited = awaited.filter(|leader| *leader != group.trigger_value);
+            let wait = plan::wait(&lock, voters, daemon, &group.unmanaged, has_address);
+            let wait = wait.and_then(|wait| match awaited {
+                Some(leader) => Err(Refusal::Paused(one_line(leader))),
+                None => Ok(wait),
+            });
+            match wait {
                 // The daemon is delaying a newly configured VIP until it is sure that no other
                 // machine uses it. Skip that delay only if the operator named this group and no
                 // other. A `failover` for several groups is probably about a dead leader, and must

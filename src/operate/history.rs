@@ -1,11 +1,11 @@
-//! Driver: implements `history`, which lists recent leader changes. They are read from the store
-//! or, in Patroni mode, from the local daemon.
+//! Driver: implements `history`, which lists recent leader changes and pauses. They are read from
+//! the store or, in Patroni mode, from the local daemon.
 
 use std::collections::BTreeMap;
 
 use serde::Serialize;
 use vip_core::election::call::Failure;
-use vip_store::history::{self, Move};
+use vip_store::history::{self, History, Move, PauseEvent};
 use vip_store::text::escape_json;
 
 use super::render::layout::Layout;
@@ -29,6 +29,9 @@ struct GroupMoves<'a> {
     group: &'a str,
     /// The leader changes, oldest first; `None` if the history key contains invalid data.
     moves: Option<Vec<Move>>,
+    /// The beginnings and ends of pauses, oldest first.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pauses: Vec<PauseEvent>,
     /// Whether the list comes from the local daemon in Patroni mode, rather than from the store.
     #[serde(skip)]
     is_followed: bool,
@@ -79,18 +82,27 @@ fn read<'a>(
     let keys = Vec::from_iter(groups.into_iter().map(|group| group.name()));
     let is_followed = config.follow.is_some();
     let moves: Vec<Result<_, Failure>> = match is_followed {
-        true => followed(&keys)?.into_iter().map(Ok).collect(),
+        true => Vec::from_iter(
+            followed(&keys)?
+                .into_iter()
+                .map(|moves| Ok((moves, Vec::new()))),
+        ),
         false => {
             let read = runtime()?.block_on(store::client(config)?.read_histories(&keys));
-            let moves = |history: Option<history::History>| Some(history?.moves);
-            read.into_iter().map(|read| read.map(moves)).collect()
+            let lists = |history: Option<History>| match history {
+                Some(history) => (Some(history.moves), history.pauses),
+                None => (None, Vec::new()),
+            };
+            read.into_iter().map(|read| read.map(lists)).collect()
         }
     };
     let all = keys.into_iter().zip(moves);
-    Ok(Vec::from_iter(all.map(|(group, moves)| {
+    Ok(Vec::from_iter(all.map(|(group, lists)| {
+        let (moves, pauses) = lists?;
         Ok(GroupMoves {
             group,
-            moves: moves?,
+            moves,
+            pauses,
             is_followed,
         })
     })))
@@ -108,8 +120,8 @@ fn table(history: &GroupMoves<'_>, layout: Layout) -> String {
     let body = match history.why_empty() {
         Some(why) => format!("  {why}\n"),
         None => {
-            let moves = history.moves.iter().flatten();
-            let rows = Vec::from_iter(moves.map(|moved| (cells(moved, layout), None)));
+            let rows = history.rows(layout).into_iter();
+            let rows = Vec::from_iter(rows.map(|(_, cells)| (cells, None)));
             aligned(["WHEN", "FROM", "TO", "CAUSE"], &rows, layout)
         }
     };
@@ -124,22 +136,17 @@ fn table(history: &GroupMoves<'_>, layout: Layout) -> String {
 fn timeline(histories: &[GroupMoves<'_>], layout: Layout) -> String {
     let (mut moves, mut empty) = (Vec::new(), BTreeMap::<_, Vec<_>>::new());
     for history in histories {
-        // Each time comes from the clock of that change's new leader. Sort by the latest time so
-        // far, so that a wrong clock cannot reorder the changes of one group.
-        let mut latest = "";
-        for moved in history.moves.iter().flatten() {
-            latest = latest.max(&moved.at);
-            moves.push((latest, history.group, moved));
-        }
+        let rows = history.rows(layout).into_iter();
+        moves.extend(rows.map(|(at, cells)| (at, history.group, cells)));
         if let Some(why) = history.why_empty() {
             empty.entry(why).or_default().push(history.group);
         }
     }
     moves.sort_by_key(|(at, _, _)| *at);
-    let rows = Vec::from_iter(moves.into_iter().map(|(_, group, moved)| {
-        let [at, from, to, cause] = cells(moved, layout);
-        ([at, one_line(group), from, to, cause], None)
-    }));
+    let rows =
+        Vec::from_iter(moves.into_iter().map(|(_, group, [at, from, to, cause])| {
+            ([at, one_line(group), from, to, cause], None)
+        }));
     let headings = ["WHEN", "GROUP", "FROM", "TO", "CAUSE"];
     let table = (!rows.is_empty()).then(|| aligned(headings, &rows, layout));
     let notes = empty
@@ -156,6 +163,26 @@ fn cells(moved: &Move, layout: Layout) -> [String; 4] {
 }
 
 impl GroupMoves<'_> {
+    /// Returns the cells of the leader changes and the pauses, oldest first, each with the time by
+    /// which it is sorted.
+    fn rows(&self, layout: Layout) -> Vec<(&str, [String; 4])> {
+        // Each time comes from the clock of that change's new leader. Sort by the latest time so
+        // far, so that a wrong clock cannot reorder the changes of one group.
+        let mut latest = "";
+        let mut rows = Vec::from_iter(self.moves.iter().flatten().map(|moved| {
+            latest = latest.max(&moved.at);
+            (latest, cells(moved, layout))
+        }));
+        let mut latest = "";
+        rows.extend(self.pauses.iter().map(|pause| {
+            latest = latest.max(&pause.at);
+            let (at, none) = (layout.with_ages(&one_line(&pause.at)), || "-".to_owned());
+            (latest, [at, none(), none(), sentence(&pause.what)])
+        }));
+        rows.sort_by_key(|(at, _)| *at);
+        rows
+    }
+
     /// Returns what to print instead of the leader changes, if there are none.
     fn why_empty(&self) -> Option<String> {
         Some(match self.moves.as_deref() {
@@ -163,6 +190,7 @@ impl GroupMoves<'_> {
                 "the key '{}' contains no valid history; the next leader change overwrites it",
                 history::key(self.group)
             ),
+            Some(_) if !self.pauses.is_empty() => return None,
             Some([]) if self.is_followed => {
                 "no leader change since vip-elector started on this host".to_owned()
             }
@@ -187,6 +215,7 @@ mod tests {
                 to: (*to).to_owned(),
                 cause: None,
             }))),
+            pauses: Vec::new(),
             is_followed: false,
         };
         let histories = [

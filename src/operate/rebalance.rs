@@ -22,6 +22,10 @@ impl<S: Admin> Operator<'_, S> {
                 "skipped {unled} without a leader; run `vip-elector status` to see why"
             ));
         }
+        let paused = views.iter().filter(|view| view.pause.is_some()).count();
+        if paused > 0 {
+            self.print_line(&format!("skipped {} during a pause", text::groups(paused)));
+        }
         let moves = balance::moves(views);
         if moves.is_empty() {
             self.print_line("nothing to move: the groups are already spread as evenly as possible");

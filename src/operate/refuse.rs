@@ -47,19 +47,26 @@ pub(super) fn switchover(
 ) -> Result<(), SwitchoverRefusal> {
     let quoting = |what, quoted| Err(SwitchoverRefusal { what, quoted });
     let refuse = |what| quoting(what, String::new());
-    let Some(leader) = &view.leader else {
+    let Some(leader) = view.incumbent() else {
         return match view.remarks.first() {
             Some(remark) => quoting(format!("cannot switch over {group}: "), remark.clone()),
             None => refuse(format!("cannot switch over, because {group} has no leader")),
         };
     };
-    if view.lock == Lock::Abandoned {
+    // A paused leader that is gone need not hand over, because the request lets its target take the
+    // lock.
+    let leads = view.leader.is_some();
+    if leads && view.lock == Lock::Abandoned {
+        let again = match view.pause {
+            Some(_) => ", and run this command again",
+            None => "",
+        };
         return refuse(format!(
-            "{leader} leads {group}, but cannot hand over because its session has ended; to move the VIP, stop vip-elector on {leader}"
+            "{leader} leads {group}, but cannot hand over because its session has ended; to move the VIP, stop vip-elector on {leader}{again}"
         ));
     }
     let led_by = view.host(leader);
-    if led_by.is_none_or(|host| host.priority.is_none() && host.node.is_none()) {
+    if leads && led_by.is_none_or(|host| host.priority.is_none() && host.node.is_none()) {
         return refuse(format!(
             "{leader} leads {group}, but would ignore a switchover: it does not appear to run a vip-elector that supports switchovers"
         ));
@@ -77,13 +84,17 @@ pub(super) fn switchover(
     }
     let Some(to) = to else {
         let what = format!("there is no standby that could lead {group}");
-        return match view.candidates().any(|host| is_fit_successor(view, host)) {
+        let mut standbys = view.candidates().filter(|host| host.host != leader);
+        return match standbys.any(|host| is_fit_successor(view, host)) {
             true => Ok(()),
             false => quoting(what, describe_unfit_hosts(view)),
         };
     };
     match view.host(to) {
-        _ if to == leader => refuse(format!("{to} already leads {group}")),
+        _ if to == leader && leads => refuse(format!("{to} already leads {group}")),
+        _ if to == leader => refuse(format!(
+            "{group} is paused on {to}, which leads again as soon as it can"
+        )),
         _ if is_drained(view, to) => refuse(format!(
             "{to} is drained; first run: vip-elector resume {}",
             shell_word(to)
@@ -139,7 +150,7 @@ pub(super) fn is_temporary(view: &GroupView, to: Option<&str>) -> bool {
             && (to.is_some() || host.role != HostRole::Missing)
     };
     let mut unready_hosts = view.hosts.iter().filter(|host| may_be_ready(host));
-    view.leader.is_some() && unready_hosts.any(|host| to.is_none_or(|to| host.host == to))
+    view.incumbent().is_some() && unready_hosts.any(|host| to.is_none_or(|to| host.host == to))
 }
 
 /// Returns why a host cannot lead a group next. `None` if it can, or if it leads the group.

@@ -39,7 +39,11 @@ impl<S: Admin> Operator<'_, S> {
                 .await?;
         } else if drained.is_empty() {
             refuse::resume(&views, host).map_err(Error::Refused)?;
-            self.print_line(&format!("{who} is not drained"));
+            let hint = match views.iter().any(|view| view.pause.is_some()) {
+                true => "; to end a pause, run `vip-elector unpause`",
+                false => "",
+            };
+            self.print_line(&format!("{who} is not drained{hint}"));
             return Ok(());
         }
         self.store()

@@ -1,6 +1,7 @@
 //! Tests of what is shown about a group, and of which commands are refused.
 
 mod outcomes;
+mod pause;
 mod refusals;
 mod report;
 mod takeover;
@@ -205,6 +206,7 @@ pub(super) fn daemon(value: &str, role: Own, why: Option<&str>) -> GroupReport {
         healthy: Some(true),
         health: "healthy".to_owned(),
         drained: false,
+        pause: None,
         addresses: Vec::new(),
         conflict: None,
         unanswered: None,

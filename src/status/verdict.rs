@@ -14,6 +14,7 @@ pub(crate) mod links;
 mod local;
 pub(crate) mod network;
 mod patroni;
+mod pause;
 pub(crate) mod removed;
 pub(crate) mod repair_delay;
 pub(crate) mod servers;
@@ -57,6 +58,7 @@ fn evaluate_without_delay(facts: &VerdictFacts<'_>) -> Verdict {
         verdict.reasons = host::reasons(facts.store, daemon);
     }
     verdict.reasons.extend_from_slice(facts.found);
+    let of_pause = pause::risks(facts);
     if let Some(own) = facts.own_report() {
         verdict.unchecked.clone_from(&own.unchecked);
     }
@@ -67,6 +69,7 @@ fn evaluate_without_delay(facts: &VerdictFacts<'_>) -> Verdict {
         if let Some(reason) = setup_hints::without_store(facts, why) {
             return Verdict::of(reason);
         }
+        verdict.reasons.extend(of_pause);
         store::evaluate_unreachable(facts, why, &mut verdict);
         return verdict.conclude(None);
     }
@@ -74,7 +77,11 @@ fn evaluate_without_delay(facts: &VerdictFacts<'_>) -> Verdict {
     let takeover = match (facts.patroni, facts.election, facts.leader) {
         (Some(patroni), _, _) => patroni::evaluate(facts, patroni, &mut verdict),
         (None, Some(election), Some(leader)) => {
-            evaluate_with_leader(facts, election, leader, &reports, &mut verdict)
+            let takeover = evaluate_with_leader(facts, election, leader, &reports, &mut verdict);
+            let is_paused = !of_pause.is_empty();
+            // The pause comes first, because the operator's work may explain the other risks.
+            verdict.reasons.splice(..0, of_pause);
+            takeover.filter(|_| !is_paused)
         }
         (None, Some(election), None) => {
             if let Some(reason) = removed::of_group(facts, election) {
@@ -82,11 +89,16 @@ fn evaluate_without_delay(facts: &VerdictFacts<'_>) -> Verdict {
             }
             // There is no leader, so hide the problems whose remedy is a switchover.
             verdict.hide_symptoms(Kind::NoLeader);
-            if let Some(reason) = setup_hints::next_setup_step(facts, election) {
+            if let Some(reason) = pause::without_leader(facts, election) {
                 verdict.reasons.insert(0, reason);
+            } else if let Some(reason) = setup_hints::next_setup_step(facts, election) {
+                verdict.reasons.insert(0, reason);
+                verdict.reasons.extend(of_pause);
                 return verdict.conclude(None);
+            } else {
+                verdict.reasons.push(leader::no_leader(facts, election));
+                verdict.reasons.extend(of_pause);
             }
-            verdict.reasons.push(leader::no_leader(facts, election));
             None
         }
         (None, None, _) => {

@@ -28,6 +28,17 @@ pub(crate) fn cannot_lead(why: &str) -> String {
     }
 }
 
+/// Returns whether this host may lead although its health check fails, because the group is paused.
+pub(crate) fn is_excused(status: &Status) -> bool {
+    status.pause.iter().any(|pause| pause.excuses_health)
+}
+
+/// Returns the paused leader, if this host must leave the lock to that host.
+fn awaited_leader(status: &Status) -> Option<&str> {
+    let pause = status.pause.as_ref().filter(|pause| pause.bars_this_host)?;
+    pause.reserved_for.as_deref()
+}
+
 /// Why a host does not lead; its `Display` text is a sentence.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum NotLeading<'a> {
@@ -43,6 +54,7 @@ pub(super) enum NotLeading<'a> {
     WasBlocked(&'a Blocker),
     Prepared,
     Follows(&'a str),
+    Paused(&'a str),
     HealthUnknown,
     Problem(&'a StoreProblem),
     Occupied(Occupant),
@@ -81,7 +93,11 @@ impl<'a> NotLeading<'a> {
                 }
                 let holder = status.holder.as_ref().map(|holder| &holder.value);
                 let leader = holder.or(status.vouches_for.as_ref());
-                match (&status.not_a_lock, &status.health, &status.blocker, leader) {
+                let health = match is_excused(status) {
+                    true => &Health::Good,
+                    false => &status.health,
+                };
+                match (&status.not_a_lock, health, &status.blocker, leader) {
                     (Some(found), _, _, _) => Self::NotALock(found),
                     (None, _, _, _) if status.drained => Self::Drained,
                     (None, Health::Drained, _, _) => Self::Drained,
@@ -92,6 +108,7 @@ impl<'a> NotLeading<'a> {
                     (None, _, None, Some(leader)) => Self::Follows(leader),
                     (None, Health::Unknown | Health::Stale, None, None) => Self::HealthUnknown,
                     (None, Health::Good | Health::Failing { .. }, None, None) => problem
+                        .or(awaited_leader(status).map(Self::Paused))
                         .or(status.occupant.map(Self::Occupied))
                         .or(status.lock_delay.map(Self::LockDelay))
                         .unwrap_or(Self::Free(step_down)),
@@ -156,6 +173,7 @@ impl<'a> NotLeading<'a> {
             | Self::NotALock(_)
             | Self::Drained
             | Self::Follows(_)
+            | Self::Paused(_)
             | Self::HealthUnknown
             | Self::LockDelay(_)
             | Self::Free(_) => None,
@@ -204,6 +222,9 @@ impl fmt::Display for NotLeading<'_> {
             }
             Self::StillHeld(holder) => write!(f, "{STILL_HELD}: {holder}"),
             Self::Follows(leader) => write!(f, "{leader} is the leader"),
+            Self::Paused(leader) => {
+                write!(f, "the group is paused, so only {leader} may take the lock")
+            }
             Self::HealthUnknown => f.write_str("waiting for a health check result"),
             Self::Problem(problem) => problem.summary().fmt(f),
             Self::LockDelay(LockDelay::Unlisted(_)) => f.write_str(

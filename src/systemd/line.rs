@@ -149,6 +149,7 @@ mod tests {
             healthy: None,
             health: String::new(),
             drained: false,
+            pause: None,
             addresses: Vec::new(),
             conflict: None,
             unanswered: None,

@@ -336,6 +336,42 @@ fn help_suggests_similar_command() {
 }
 
 #[test]
+fn maintenance_suggests_pause_and_drain() {
+    for words in [
+        &["maintenance"][..],
+        &["help", "maintenance"],
+        &["--config=a.yml", "maintenance"],
+    ] {
+        let refusal = typed(words).unwrap_err().to_string();
+        assert!(refusal.contains("'pause', 'drain'"), "{refusal}");
+    }
+}
+
+#[test]
+fn no_suggestion_names_a_hidden_command() {
+    for (word, hidden) in [("anounce", "'announce'"), ("option", "'options'")] {
+        for words in [&[word][..], &["help", word]] {
+            let refusal = typed(words).unwrap_err().to_string();
+            assert!(!refusal.contains(hidden), "{refusal}");
+        }
+    }
+}
+
+#[test]
+fn pause_takes_groups_a_duration_and_a_reason() {
+    let cli = good(&[
+        "--for", "1h30m", "pause", "db", "--reason", "new disk", "web",
+    ]);
+    assert_eq!(cli.names, ["db", "web"]);
+    assert_eq!(cli.duration.map(|duration| duration.as_secs()), Some(5400));
+    assert_eq!(cli.reason.as_deref(), Some("new disk"));
+    let long = format!("--reason={}", "x".repeat(1001));
+    for flag in ["--for=0s", "--for=30", "--for=-1h", "--for=soon", &long] {
+        assert!(typed(&["pause", flag]).is_err(), "{flag}");
+    }
+}
+
+#[test]
 fn each_subcommand_has_its_own_help_page() {
     let pages = listed_commands().into_iter().map(|command| {
         let help = help_for(&[command.get_name(), "--help"]);

@@ -52,6 +52,7 @@ mod network;
 mod new_addresses;
 mod old_holder;
 mod operate;
+mod pause;
 mod pauses;
 mod ports;
 mod postgres;
@@ -106,6 +107,7 @@ fn main() -> ExitCode {
         drift::trials(),
         takeover::trials(),
         handover::trials(),
+        pause::trials(),
         pauses::trials(),
         slow_store::trials(),
         cut_off::trials(),

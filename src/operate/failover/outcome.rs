@@ -57,6 +57,7 @@ impl Reason for Outcome {
             | Self::Refused(
                 Refusal::Held(_)
                 | Refusal::NotALock
+                | Refusal::Paused(_)
                 | Refusal::SessionlessLeader(_)
                 | Refusal::VipUnknown
                 | Refusal::Changed

@@ -70,6 +70,10 @@ pub(super) enum Refusal {
         "{0} holds the lock. To move the VIP, run `vip-elector switchover`; if {0} is dead, its lock expires automatically"
     )]
     Held(String),
+    #[error(
+        "the group is paused, and waits for {0}; to let another host lead, run `vip-elector unpause` first"
+    )]
+    Paused(String),
     #[error("the trigger key is not a lock; run `vip-elector status` for the fix")]
     NotALock,
     #[error(

@@ -27,12 +27,13 @@ pub(crate) fn advice(groups: &[GroupView]) -> Option<String> {
 }
 
 /// Returns a group's leader and the hosts that it could move to. Returns `None` unless the group
-/// has a leader that accepts switchover requests.
+/// has a leader that accepts switchover requests. A paused group counts, but cannot move.
 fn placement(view: &GroupView) -> Option<Placement> {
     let leader = view.host(view.leader.as_ref()?)?;
     let min_priority = leader.priority?;
     let able = view.candidates().filter(|host| {
-        host.fit
+        view.pause.is_none()
+            && host.fit
             && !host.drained
             && !view.without_vip_manager.contains(&host.host)
             && host

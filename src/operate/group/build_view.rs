@@ -19,6 +19,7 @@ use super::view::{GroupView, HostRole, HostView, Lock};
 use crate::operate::text::{named, one_line, sentence, since_when, timestamp, with};
 use crate::status::host_health::why_failing;
 use crate::status::leader::{HostEvidence, Viewer, current_leader};
+use crate::status::pause::PauseReport;
 use crate::status::reported::{Reported, Statement};
 use crate::status::since::Since;
 use crate::status::verdict::{
@@ -76,6 +77,7 @@ pub fn build_view(
     let mut view = GroupView {
         group: group.to_owned(),
         lock,
+        pause: PauseReport::of(&data.entries, state),
         switchover: data
             .entries
             .request

@@ -20,6 +20,7 @@ pub(crate) fn view(group: &str, why: &str, daemon: Option<GroupReport>) -> Group
             store_error: Some(why),
             ..VerdictFacts::of(daemon.as_ref())
         }),
+        pause: daemon.as_ref().and_then(|daemon| daemon.pause.clone()),
         voters: leads
             .and_then(|daemon| daemon.voters.clone())
             .unwrap_or_default(),

@@ -12,6 +12,7 @@ use vip_store::history::Move;
 
 use crate::status::GroupReport;
 use crate::status::hook_report::HookReport;
+use crate::status::pause::PauseReport;
 use crate::status::reported::{Reported, Statement};
 use crate::status::verdict::Verdict;
 
@@ -42,6 +43,9 @@ pub struct GroupView {
     pub verdict: Verdict,
     /// The state of the lock on the trigger key.
     pub lock: Lock,
+    /// The group's pause, if an operator has paused it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub pause: Option<PauseReport>,
     /// The target host of a pending switchover request. An empty string means the best candidate.
     pub switchover: Option<String>,
     /// The hosts that extend the leader's lease, so that it keeps the VIP while the store is
@@ -233,6 +237,17 @@ impl GroupView {
         self.hosts
             .iter()
             .filter(|host| host.role == HostRole::Candidate)
+    }
+
+    /// Returns the host on which a pause keeps the VIP, even if that host is down.
+    pub(crate) fn paused_leader(&self) -> Option<&str> {
+        self.pause.as_ref()?.leader.as_deref()
+    }
+
+    /// Returns the host that a move would take the VIP from: the leader, or else the paused leader
+    /// that the group is waiting for.
+    pub(crate) fn incumbent(&self) -> Option<&str> {
+        self.leader.as_deref().or(self.paused_leader())
     }
 
     /// Returns the host that the command runs on, if it takes part.

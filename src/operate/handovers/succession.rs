@@ -111,7 +111,7 @@ impl Succession {
     pub(crate) fn new(view: &GroupView, to: Option<&str>) -> Self {
         Self {
             group: view.group.clone(),
-            from: view.leader.clone().unwrap_or_default(),
+            from: view.incumbent().unwrap_or_default().to_owned(),
             leader_vip: view.leader_vip,
             session: view.session.clone(),
             to: to.map(str::to_owned),

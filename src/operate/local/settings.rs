@@ -174,7 +174,11 @@ impl Settings {
             return Ok(Vec::new());
         }
         let mut names = cli.groups().to_vec();
-        if cli.command == Some(Command::Switchover) && !names.is_empty() {
+        let changes_groups = matches!(
+            cli.command,
+            Some(Command::Switchover | Command::Pause | Command::Unpause)
+        );
+        if changes_groups && !names.is_empty() {
             // Resolve the names across all daemons, so that an exact match in one daemon rules out
             // a partial match in another.
             let keys = Vec::from_iter(found.iter().flat_map(RunningDaemon::groups));
@@ -184,14 +188,14 @@ impl Settings {
         }
         let (mut each, mut unknown) = (Vec::new(), names.clone());
         for daemon in &found {
-            let known = match cli.command {
-                Some(Command::Switchover) => Vec::from_iter(
+            let known = match changes_groups {
+                true => Vec::from_iter(
                     daemon
                         .groups()
                         .into_iter()
                         .filter(|key| names.contains(key)),
                 ),
-                Some(_) | None => daemon.known_among(&names),
+                false => daemon.known_among(&names),
             };
             unknown.retain(|name| !known.contains(name));
             if cli.groups().is_empty() {

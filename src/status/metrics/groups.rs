@@ -92,6 +92,11 @@ fn election(page: &mut Page, groups: &[Snapshot], rows: &[Counted<'_>], now: Tim
         |group| u8::from(group.status.drained),
     );
     each.gauge(
+        "vip_elector_paused",
+        "Whether an operator has paused the group, which rules out a failover.",
+        |group| u8::from(group.status.pause.is_some()),
+    );
+    each.gauge(
         "vip_elector_session",
         "Whether this host has a session in the store.",
         |group| u8::from(group.status.session.is_some()),

@@ -17,7 +17,7 @@ use crate::status::totals::Totals;
 /// condition.
 type GroupGauge = (&'static str, &'static str, fn(&Snapshot, Timestamp) -> bool);
 
-const GROUP_GAUGES: [GroupGauge; 10] = [
+const GROUP_GAUGES: [GroupGauge; 11] = [
     (
         "vip_elector_groups_ready",
         "Groups in which this host is the leader or a standby.",
@@ -37,6 +37,11 @@ const GROUP_GAUGES: [GroupGauge; 10] = [
         "vip_elector_groups_drained",
         "Groups in which this host is drained.",
         |group, _| group.status.drained,
+    ),
+    (
+        "vip_elector_groups_paused",
+        "Groups that an operator has paused.",
+        |group, _| group.status.pause.is_some(),
     ),
     (
         "vip_elector_groups_without_leader",

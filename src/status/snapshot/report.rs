@@ -10,8 +10,11 @@ use vip_core::election::health::Health;
 use vip_core::election::session::SessionId;
 use vip_core::election::status::{Feature, VoterSupport};
 use vip_core::election::time::Timestamp;
+use vip_store::entries::pause::PauseNote;
+use vip_store::text::printable;
 
 use super::{About, Snapshot};
+use crate::status::pause::PauseReport;
 use crate::status::why::NotLeading;
 use crate::status::{AddressConflict, GroupReport, UnansweredAddress, mistakes};
 use crate::wording;
@@ -102,6 +105,7 @@ impl Snapshot {
             healthy,
             health: self.health(),
             drained: self.status.drained,
+            pause: self.pause(),
             addresses: self.addresses().collect(),
             conflict: self.conflict(now),
             unanswered: self.unanswered(),
@@ -132,6 +136,16 @@ impl Snapshot {
             Health::Stale => "not known any more".to_owned(),
             Health::Drained => "drained".to_owned(),
         }
+    }
+
+    /// Returns the pause that this host's election respects, if any.
+    fn pause(&self) -> Option<PauseReport> {
+        let reserved_for = self.status.pause.as_ref()?.reserved_for.as_deref();
+        let note = PauseNote::of(self.entries.as_ref()?.pause.current.as_ref()?);
+        Some(PauseReport {
+            leader: reserved_for.map(printable),
+            ..PauseReport::from(&note)
+        })
     }
 
     /// Returns the names of the hosts that are known, sorted.

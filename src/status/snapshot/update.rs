@@ -77,7 +77,7 @@ impl Snapshot {
     }
 
     /// Saves a new read of the group's keys in the store. Returns true if a host's status report,
-    /// the list of the group's hosts, a VIP record or a tombstone differs from the previous read.
+    /// the list of the group's hosts, the pause, a VIP record or a tombstone has changed.
     fn record_entries(&mut self, group: &GroupRead) -> bool {
         self.candidates = Some(group.candidates.len());
         let ready = group.candidates.iter();
@@ -93,6 +93,7 @@ impl Snapshot {
         before.is_some_and(|before| {
             before.reports != group.reports
                 || before.known != group.known
+                || before.pause != group.pause
                 || before.vip_keys != group.vip_keys
         })
     }

@@ -31,6 +31,7 @@ use crate::status::verdict::stray_vip;
 use crate::status::verdict::{
     self, Election, HostReport, Kind, Patroni, Reason, State, VerdictFacts,
 };
+use crate::status::why::is_excused;
 use crate::status::{GroupReport, Role};
 use crate::wording;
 
@@ -177,7 +178,10 @@ impl Snapshot {
                 self.loop_ran_at + terms.ttl() + terms.lock_delay() < until
             }
             Some(LockDelay::Until(_) | LockDelay::Refused) => false,
-            None => is_guarded && !status.candidate && status.vouches_for.is_none(),
+            None => {
+                let is_barred = status.pause.iter().any(|pause| pause.bars_this_host);
+                is_guarded && (!status.candidate || is_barred) && status.vouches_for.is_none()
+            }
         }
     }
 
@@ -253,6 +257,9 @@ impl Snapshot {
         });
         let failing = match &self.status.health {
             Health::Failing { reason, .. } => Some(verdict::line(reason.for_group())),
+            Health::Bad(reason) if is_excused(&self.status) => {
+                Some(verdict::line(reason.for_group()))
+            }
             Health::Unknown | Health::Good | Health::Bad(_) | Health::Stale | Health::Drained => {
                 None
             }

@@ -40,6 +40,17 @@ pub(crate) struct Settings {
     /// The settings of the group's entry in the host's shared file.
     #[serde(skip_serializing_if = "Option::is_none")]
     entry: Option<Digests>,
+    /// Whether the host's version respects a pause. Version 0.9 does not, and omits this field.
+    pub(crate) respects_pause: bool,
+    /// Whether the host, as the leader, hands over to a standby with a higher priority.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) preempts: bool,
+    /// Whether the host, as a standby, takes the VIP back from a leader with a lower priority.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) reclaims: bool,
+    /// Whether the host may lead although any of its health checks fails.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) only_prefers: bool,
 }
 
 /// A digest of each [value in a shared file](SharedValues), by the setting's name. Hosts of different
@@ -73,6 +84,11 @@ impl Settings {
                 .and_then(|shared| shared.top_level.as_ref())
                 .map(digests),
             entry: shared.and_then(|shared| shared.entry.as_ref()).map(digests),
+            respects_pause: true,
+            preempts: group.preempt_after.is_some(),
+            reclaims: group.reclaim_after.is_some(),
+            only_prefers: session.check_id.is_none()
+                && group.probe.as_ref().is_some_and(|probe| probe.only_prefers),
         }
     }
 

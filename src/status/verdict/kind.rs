@@ -73,6 +73,7 @@ kinds! {
     OtherLockDelay => code("other-lock-delay"),
     PatroniPaused => code("patroni-paused"),
     PatroniPort => code("patroni-port"),
+    Paused => code("paused"),
     Removed => code("removed-address"),
     Route => code("route"),
     SameName => code("same-name"),

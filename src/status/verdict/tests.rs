@@ -4,6 +4,7 @@
 mod drift;
 mod first;
 mod observations;
+mod pause;
 mod servers;
 mod stray_vip;
 mod version;

@@ -30,6 +30,7 @@ fn rebalance_never_moves_vip_to_an_unhealthy_or_lower_priority_host() {
         addresses: Vec::new(),
         leader: Some("web1".to_owned()),
         lock: Lock::Held,
+        pause: None,
         switchover: None,
         hooks: Default::default(),
         last_move: None,

@@ -33,6 +33,7 @@ fn group(number: usize) -> GroupView {
         addresses: Vec::new(),
         leader: Some(leader.to_owned()),
         lock: Lock::Held,
+        pause: None,
         switchover: None,
         hooks: Default::default(),
         last_move: None,
