@@ -24,12 +24,12 @@ pub mod host;
 mod machine;
 mod open_store;
 mod owner;
-mod pauses;
 mod repeats;
 pub mod report;
 pub(crate) mod restart;
 mod service;
 mod speed;
+mod stalls;
 mod subject;
 mod verdict;
 

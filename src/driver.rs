@@ -305,11 +305,11 @@ impl<S: Store, C: Clock, M: SessionRecorder, O: Peers> Driver<S, C, M, O> {
 
         let wake_at = [deadline, self.stop_deadline].into_iter().flatten();
         // The state machine may return a deadline that has long passed. Clamp it to now, because
-        // any lateness after `wake_at` is recorded as a pause of the process.
+        // any lateness after `wake_at` is recorded as a stall of the process.
         let wake_at = wake_at.fold(pulse, Timestamp::min).max(now);
         let event = self.event_before(wake_at).await;
         self.snapshot_tx.send_if_modified(|snapshot| {
-            snapshot.pauses.record(wake_at, self.clock.now());
+            snapshot.stalls.record(wake_at, self.clock.now());
             false
         });
         event
@@ -433,7 +433,7 @@ impl<S: Store, C: Clock, M: SessionRecorder, O: Peers> Driver<S, C, M, O> {
         self.follow_address(&mut status);
         {
             let (group, before) = (&self.runner.group, &self.snapshot_tx.borrow().status);
-            transition_log::log_pause(group, now.since(due.unwrap_or(now)), before, &status);
+            transition_log::log_stall(group, now.since(due.unwrap_or(now)), before, &status);
             match self.link {
                 Some(_) => transition_log::log_cancelled_move(group, &status),
                 None => transition_log::log_left_vip(group, self.runner.conflicting_vip, &status),

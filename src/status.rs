@@ -19,7 +19,6 @@ pub(crate) mod overview;
 mod page;
 mod page_context;
 pub mod pause;
-mod pauses;
 mod problems;
 mod readiness;
 pub mod registry;
@@ -30,6 +29,7 @@ pub mod serve;
 pub(crate) mod since;
 pub mod snapshot;
 pub mod socket;
+mod stalls;
 pub mod takeover;
 #[cfg(test)]
 mod tests;

@@ -13,7 +13,7 @@ service {
     name     = "VIP health"
     http     = "http://127.0.0.1:9000/healthz"
     interval = "2s"
-    timeout  = "1s"      # raise this if the host can pause for longer, e.g. for VM snapshots
+    timeout  = "1s"      # raise this if the host can stall for longer, e.g. for VM snapshots
     status   = "passing" # the status from the agent's start until the check first runs
   }
 }

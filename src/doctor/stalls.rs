@@ -1,4 +1,4 @@
-//! Pure: checks whether the lock-delay is long enough for the longest pause that the daemon has
+//! Pure: checks whether the lock-delay is long enough for the longest stall that the daemon has
 //! measured, and suggests a value if it is not.
 
 use std::time::Duration;
@@ -9,8 +9,8 @@ use super::report::{Findings, Subject};
 use crate::config::duration::Go;
 use crate::status::GroupReport;
 
-/// How much longer than the daemon's longest measured pause the lock-delay should be. The margin is
-/// needed because the leader's lease ends before the lock-delay does, and the real pause may be
+/// How much longer than the daemon's longest measured stall the lock-delay should be. The margin is
+/// needed because the leader's lease ends before the lock-delay does, and the real stall may be
 /// longer than the measured one.
 const MARGIN: Duration = Duration::from_millis(500);
 
@@ -18,19 +18,19 @@ const MARGIN: Duration = Duration::from_millis(500);
 /// own margin and the fence's rounding do not shrink with the lock-delay.
 const MIN_MARGIN: Duration = Duration::from_millis(100);
 
-/// Adds a finding about the longest process pause that `daemon` reports. `params` are the parameters
+/// Adds a finding about the longest process stall that `daemon` reports. `params` are the parameters
 /// of the daemon's shortest lease.
 pub(super) fn evaluate(daemon: &GroupReport, params: LeaseParams, findings: &mut Findings) {
     let report = daemon.host_report.as_ref();
     if let Some(ms) = report.and_then(|report| report.longest_pause_ms) {
-        evaluate_pause(Duration::from_millis(ms), params, findings);
+        evaluate_stall(Duration::from_millis(ms), params, findings);
     }
 }
 
-fn evaluate_pause(pause: Duration, params: LeaseParams, findings: &mut Findings) {
-    let (ms, delay) = (pause.as_millis(), params.lock_delay());
-    let what = format!("the daemon was paused for up to {ms} ms in the last day or two");
-    if pause + (delay / 2).clamp(MIN_MARGIN, MARGIN) <= delay {
+fn evaluate_stall(stall: Duration, params: LeaseParams, findings: &mut Findings) {
+    let (ms, delay) = (stall.as_millis(), params.lock_delay());
+    let what = format!("the daemon stalled for up to {ms} ms in the last day or two");
+    if stall + (delay / 2).clamp(MIN_MARGIN, MARGIN) <= delay {
         return findings.ok(
             Subject::Pauses,
             format!(
@@ -39,12 +39,12 @@ fn evaluate_pause(pause: Duration, params: LeaseParams, findings: &mut Findings)
             ),
         );
     }
-    let cause = "find out what pauses this machine, such as a snapshot, a backup or swapping";
+    let cause = "find out what stalls this machine, such as a snapshot, a backup or swapping";
     let fitting =
-        Duration::from_secs((pause + MARGIN).as_secs() + 1).max(LONGEST_DIRECT_LOCK_DELAY);
+        Duration::from_secs((stall + MARGIN).as_secs() + 1).max(LONGEST_DIRECT_LOCK_DELAY);
     let cost = match fitting > LONGEST_DIRECT_LOCK_DELAY {
         true => {
-            "a failover then takes the lock-delay plus about 1 s, and such a pause causes no failover but may interrupt the VIP's traffic"
+            "a failover then takes the lock-delay plus about 1 s, and such a stall causes no failover but may interrupt the VIP's traffic"
         }
         false => "a failover then takes that long",
     };
@@ -62,7 +62,7 @@ fn evaluate_pause(pause: Duration, params: LeaseParams, findings: &mut Findings)
     findings.warning(
         Subject::Pauses,
         format!(
-            "{what}; the leader loses the VIP if a pause comes close to the lock-delay of {}",
+            "{what}; the leader loses the VIP if a stall comes close to the lock-delay of {}",
             Go(delay)
         ),
         remedy,
@@ -75,9 +75,9 @@ mod tests {
     use crate::doctor::finding::Level;
 
     #[test]
-    fn remedy_suggests_lock_delay_longer_than_measured_pause() {
+    fn remedy_suggests_lock_delay_longer_than_measured_stall() {
         let ms = Duration::from_millis;
-        for (pause, delay, level, remedy) in [
+        for (stall, delay, level, remedy) in [
             (400, 850, Level::Ok, ""),
             (450, 850, Level::Warning, "set lock-delay: 2s under"),
             (1490, 850, Level::Warning, "set lock-delay: 2s under"),
@@ -94,8 +94,8 @@ mod tests {
             (90_000, 2000, Level::Warning, "find out"),
         ] {
             let mut findings = Findings::default();
-            evaluate_pause(
-                ms(pause),
+            evaluate_stall(
+                ms(stall),
                 LeaseParams::managed(ms(delay), ms(10_000)),
                 &mut findings,
             );

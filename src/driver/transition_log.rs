@@ -19,9 +19,9 @@ use crate::status::mistakes::{
 use crate::status::why::is_excused;
 use crate::wording;
 
-/// If a timer fires at least this late and the leader's lease has expired, the log names a process
-/// pause as the cause. A slightly longer pause is enough to expire a short lease.
-const PAUSE: Duration = Duration::from_millis(200);
+/// If a timer fires at least this late and the leader's lease has expired, the log names a stall of
+/// the process as the cause. A slightly longer stall is enough to expire a short lease.
+const STALL: Duration = Duration::from_millis(200);
 
 /// How long this host waits for a lost leader before it first logs that wait. Usually one of that
 /// leader's voters (the peers that extended its lease) frees or takes the lock sooner. Later
@@ -107,16 +107,16 @@ pub(super) fn log_cancelled_move(group: &str, after: &Status) {
 
 /// Logs a warning if the lease has just expired because this process woke up too `late` after its
 /// deadline.
-pub(super) fn log_pause(group: &str, late: Duration, before: &Status, after: &Status) {
+pub(super) fn log_stall(group: &str, late: Duration, before: &Status, after: &Status) {
     let leads = |status: &Status| matches!(status.phase, Phase::Leading(_));
     let has_lapsed = leads(before)
         && !leads(after)
         && after.step_down_reason == Some(StepDownReason::LeaseExpired);
-    if has_lapsed && late >= PAUSE {
+    if has_lapsed && late >= STALL {
         warn!(
             group,
             late_ms = millis(late),
-            "this process was paused for too long to renew its lease on the VIP; look for a VM \
+            "this process stalled for too long to renew its lease on the VIP; look for a VM \
              snapshot, swapping or high load, or raise --lock-delay"
         );
     }
@@ -147,7 +147,7 @@ pub(super) fn log(group: &str, now: Timestamp, before: &Status, after: &Status) 
         );
     }
     log_takeover(group, before, after);
-    log_operators_pause(group, before, after);
+    log_pause(group, before, after);
     log_mistakes(group, before, after);
     log_unanswered(group, before, after);
     log_voter_support(
@@ -250,7 +250,7 @@ fn log_takeover(group: &str, before: &Status, after: &Status) {
 
 /// Logs the beginning and the end of an operator's pause, and when the pause keeps an unhealthy
 /// host eligible.
-fn log_operators_pause(group: &str, before: &Status, after: &Status) {
+fn log_pause(group: &str, before: &Status, after: &Status) {
     match (&before.pause, &after.pause) {
         (None, Some(pause)) => info!(
             target: TRANSITION,

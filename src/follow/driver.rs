@@ -104,7 +104,7 @@ pub(crate) async fn run(machine: Machine, world: Environment) {
             let wake_at = driver.wake_at();
             let event = driver.next_event(wake_at).await;
             driver.world.snapshot_tx.send_if_modified(|snapshot| {
-                snapshot.pauses.record(wake_at, driver.world.clock.now());
+                snapshot.stalls.record(wake_at, driver.world.clock.now());
                 false
             });
             if let Some(event) = event {

@@ -160,7 +160,7 @@ pub(super) fn explain_lock_delay(site: &Site, flags: &Init) -> Option<String> {
              changed it in /etc/vip-elector, change it in the new file too."
         ),
         (Some(delay), None) if delay == DEFAULT_TIMINGS[0].1 => format!(
-            "The site has lock-delay: {delay}, so failover takes 2 s. Pauses under 1.5 s, such \
+            "The site has lock-delay: {delay}, so failover takes 2 s. Stalls under 1.5 s, such \
              as VM snapshots, do not trigger it. Use --lock-delay to change this."
         ),
         (Some(delay), None) => format!(

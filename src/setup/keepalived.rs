@@ -161,7 +161,7 @@ impl Import {
         }
         text += "# For etcd, set `dcs-type: etcd` and `dcs-endpoints`. If you have neither Consul nor etcd, use `vip-elector init --from FILE`.\n\
                  # All hosts of a group need the same `trigger-key`, and each group in the store needs a different one.\n";
-        text += "# keepalived tolerates a host that pauses for 3 s; this config tolerates 0.6 s. For 1.5 s, set `lock-delay: 2s` under `vip-elector:` on all hosts.\n";
+        text += "# keepalived tolerates a host that stalls for 3 s; this config tolerates 0.6 s. For 1.5 s, set `lock-delay: 2s` under `vip-elector:` on all hosts.\n";
         let merged = merge::into_one_file(&self.groups).filter(|_| only.is_none());
         if let Some(merged) = merged {
             text += &file_text("vip", &merged, None);

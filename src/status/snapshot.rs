@@ -33,7 +33,7 @@ use vip_core::vip::other_machines::OtherMachines;
 pub(crate) use self::follow::Following;
 pub(crate) use self::store_notice::NOTICE_INTERVAL;
 pub use self::update::EventSummary;
-use super::pauses::Pauses;
+use super::stalls::Stalls;
 use crate::config::Vip;
 use crate::history::MoveObserver;
 use crate::status::checks::Checks;
@@ -115,7 +115,7 @@ pub struct Snapshot {
     /// The maximum interval between two runs of the driver's event loop.
     pub loop_interval: Duration,
     /// The longest recent scheduling delays of the driver's event loop.
-    pub(crate) pauses: Pauses,
+    pub(crate) stalls: Stalls,
     /// How often this host has lost leadership because its lease expired.
     pub(crate) expired_leases: u32,
     /// What the group's probes have found out about other machines that use its VIPs. The status
@@ -187,7 +187,7 @@ impl Snapshot {
             counters: Counters::default(),
             loop_ran_at: now,
             loop_interval: MAX_LOOP_INTERVAL,
-            pauses: Pauses::default(),
+            stalls: Stalls::default(),
             expired_leases: 0,
             others: Arc::default(),
             passes_checks: false,

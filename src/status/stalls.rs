@@ -4,19 +4,19 @@ use std::time::Duration;
 
 use vip_core::election::time::Timestamp;
 
-/// A pause is remembered for one to two days, so that one from last night stays visible all day.
+/// A stall is remembered for one to two days, so that one from last night stays visible all day.
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 
-/// The longest event loop pauses of the current and the previous day, with days counted from boot.
+/// The longest event loop stalls of the current and the previous day, with days counted from boot.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Pauses {
+pub(crate) struct Stalls {
     day: u64,
     today: Duration,
     yesterday: Duration,
 }
 
-impl Pauses {
-    /// Records that the event loop was due to run at `due` and ran at `now`. The actual pause may
+impl Stalls {
+    /// Records that the event loop was due to run at `due` and ran at `now`. The actual stall may
     /// be longer, since it may have begun before `due`.
     pub(crate) fn record(&mut self, due: Timestamp, now: Timestamp) {
         let day = now.since_boot().as_secs() / DAY.as_secs();
@@ -42,12 +42,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn longest_pause_is_remembered_for_one_to_two_days() {
-        let mut pauses = Pauses::default();
+    fn longest_stall_is_remembered_for_one_to_two_days() {
+        let mut stalls = Stalls::default();
         let shown = [(23, 900), (25, 200), (47, 0), (48, 0), (120, 0)].map(|(hours, late)| {
             let due = Timestamp::from_boot(DAY / 24 * hours);
-            pauses.record(due, due + Duration::from_millis(late));
-            pauses.longest().as_millis()
+            stalls.record(due, due + Duration::from_millis(late));
+            stalls.longest().as_millis()
         });
         assert_eq!(shown, [900, 900, 900, 200, 0]);
     }

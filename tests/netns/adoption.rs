@@ -234,7 +234,7 @@ fn frozen(cluster: &mut Cluster, leader: &str) -> Result<(), Box<dyn Error>> {
     cluster.thaw_daemon(leader)?;
     let log = cluster.host(leader)?.log();
     log.wait_for("*** LOCK LOST ***", mark, LIMIT)?;
-    log.wait_for("this process was paused for too long", mark, LIMIT)?;
+    log.wait_for("this process stalled for too long", mark, LIMIT)?;
     let now = cluster.settle(SETTLE_LIMIT)?;
     assert_eq!(now, *successor.by, "nobody preempts");
     assert_eq!(cluster.host(leader)?.daemon().id(), process);

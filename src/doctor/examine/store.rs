@@ -1,4 +1,4 @@
-//! Applier: checks the store, and whether its latency and this host's pauses are short enough for
+//! Applier: checks the store, and whether its latency and this host's stalls are short enough for
 //! the configured leases.
 
 use std::collections::BTreeSet;
@@ -12,7 +12,7 @@ use crate::daemon::{fast_takeover_lease_params, lease_params, unfenced_lease_par
 use crate::doctor::consul::{self, Requirements};
 use crate::doctor::host::Takeover;
 use crate::doctor::report::Findings;
-use crate::doctor::{agent, etcd, etcd_version, gather, pauses, speed};
+use crate::doctor::{agent, etcd, etcd_version, gather, speed, stalls};
 use crate::private_etcd;
 use crate::status::GroupReport;
 
@@ -57,13 +57,13 @@ pub(super) fn evaluate(
     if let Some((took, lease_params)) = facts.confirmation_latency.zip(strictest) {
         speed::evaluate(config.store, took, lease_params, findings);
     }
-    // A process pause affects all groups at once, so only the shortest lock-delay needs checking.
+    // A process stall affects all groups at once, so only the shortest lock-delay needs checking.
     let direct = lease_params().map(|lease_params| lease_params.direct());
     if let Some((daemon, lease_params)) = daemon.zip(direct.min_by_key(LeaseParams::lock_delay))
         && lease_params.is_managed()
         && !config.address_options.is_witness
     {
-        pauses::evaluate(daemon, lease_params, findings);
+        stalls::evaluate(daemon, lease_params, findings);
     }
 }
 

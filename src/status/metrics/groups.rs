@@ -57,8 +57,8 @@ fn election(page: &mut Page, groups: &[Snapshot], rows: &[Counted<'_>], now: Tim
     );
     each.gauge(
         "vip_elector_longest_pause_seconds",
-        "Longest pause of the daemon (scheduling delay) in the last 24 to 48 hours.",
-        |group| group.pauses.longest().as_secs_f64(),
+        "Longest stall of the daemon (scheduling delay) in the last 24 to 48 hours.",
+        |group| group.stalls.longest().as_secs_f64(),
     );
     each.gauge(
         "vip_elector_term",

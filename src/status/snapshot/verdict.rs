@@ -294,7 +294,7 @@ impl Snapshot {
             passes_checks: self.passes_checks && report.healthy != Some(true),
             dead_link: (self.dead_link().filter(|_| !checks.has_link_to_store))
                 .or_else(|| checks.dead_link.clone()),
-            longest_pause_ms: u64::try_from(self.pauses.longest().as_millis())
+            longest_pause_ms: u64::try_from(self.stalls.longest().as_millis())
                 .ok()
                 .filter(|ms| *ms > 0),
             network,

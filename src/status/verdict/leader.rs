@@ -157,7 +157,7 @@ fn of_lock(facts: &VerdictFacts<'_>, election: Election<'_>) -> Reason {
         }
         LockState::Missing => "the trigger key does not exist",
         // The last read of the lock names this host, but the daemon says that it does not lead.
-        // That is normal just after the process was paused: the daemon notices at once that its
+        // That is normal just after the process has stalled: the daemon notices at once that its
         // lease has expired, but rereads the lock only later.
         LockState::Held { value, .. }
             if facts.own == Some(value) && is_new(Kind::NoLeader.code(), daemon) =>

@@ -1,6 +1,6 @@
 //! Pure: delays repair advice for problems that may be transient.
 //!
-//! For a few seconds, a process pause, a reboot or a handover looks like a blocked port, a broken
+//! For a few seconds, a stall, a reboot or a handover looks like a blocked port, a broken
 //! cable or a dead machine. The verdict reports the symptom at once. It adds the repair advice only
 //! after this host's daemon has seen the same kind of problem at every check for a while.
 

@@ -31,13 +31,13 @@ pub(in crate::bench) enum Row {
     CrashWithoutWitness,
     /// All disks are busy, and the leader loses power
     DiesDuringBackup,
-    /// All disks are busy, and the standby pauses for 1 s
+    /// All disks are busy, and the standby stalls for 1 s
     StandbyPausesDuringBackup,
-    /// The leader pauses for 1.5 s
+    /// The leader stalls for 1.5 s
     LeaderPauses,
     /// The network drops all traffic for 1 s
     SilentNetwork,
-    /// All machines pause for 3 s
+    /// All machines stall for 3 s
     AllPause,
     /// The daemon of a preempting host stalls for 1.5 s, four times
     PreferredStalls,
