@@ -18,7 +18,7 @@ pub(super) const DEFAULT_TIMINGS: [(&str, &str); 3] = [
 
 /// The comment that generated config files have about the 2 s lock-delay.
 const DEFAULT_TIMINGS_EFFECT: &str =
-    "a stall of up to 1.5 s, as for a snapshot, moves nothing, and a dead host costs 2 s";
+    "a pause of up to 1.5 s, as for a snapshot, moves nothing, and a dead host costs 2 s";
 
 /// The UDP heartbeat port of the first group.
 pub(super) const FIRST_PORT: u16 = 8547;
