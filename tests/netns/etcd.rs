@@ -13,7 +13,7 @@ use vip_lab::time::until;
 use vip_lab::{chain, drill, parts};
 
 use crate::adoption::{lock, restartable, restarted};
-use crate::pauses::until_direct;
+use crate::stalls::until_direct;
 use crate::takeover::{until_backed, until_leader_sees_all};
 use crate::{DAEMON, site_daemon};
 

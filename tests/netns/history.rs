@@ -10,9 +10,9 @@ use vip_lab::cluster::{Cluster, Setup, Store};
 use vip_lab::time::until;
 
 use crate::adoption::restartable;
-use crate::pauses::until_direct;
 use crate::roster::run;
 use crate::site_daemon;
+use crate::stalls::until_direct;
 
 type TestResult<T = ()> = Result<T, Box<dyn Error>>;
 type Test = fn(&mut Cluster, &str) -> TestResult;

@@ -53,7 +53,6 @@ mod new_addresses;
 mod old_holder;
 mod operate;
 mod pause;
-mod pauses;
 mod ports;
 mod postgres;
 mod preference;
@@ -65,6 +64,7 @@ mod removed;
 mod roster;
 mod routes;
 mod slow_store;
+mod stalls;
 mod stopping;
 mod stops;
 mod switch;
@@ -108,7 +108,7 @@ fn main() -> ExitCode {
         takeover::trials(),
         handover::trials(),
         pause::trials(),
-        pauses::trials(),
+        stalls::trials(),
         slow_store::trials(),
         cut_off::trials(),
         dead_ports::trials(),
