@@ -136,6 +136,10 @@ const FAULTS: &[(Kind, Fault)] = &[
         };
         patroni(site).members.insert("c".to_owned(), answer);
     }),
+    (Kind::Paused, |site, on| {
+        site.keys.insert("pause".to_owned(), json!({"leader": "a"}));
+        site.missing_keys = list(!on, "pause");
+    }),
     (Kind::Removed, |site, on| {
         lock(&site.b.snapshot.others).record_removed(Some(&list(on, VIP)));
     }),

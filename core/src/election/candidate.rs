@@ -10,7 +10,8 @@ use core::fmt;
 use core::net::{IpAddr, SocketAddr};
 use core::time::Duration;
 
-use crate::election::pause::PauseKeys;
+use crate::election::lock::LockState;
+use crate::election::pause::{PauseKeys, host_in};
 use crate::election::session::SessionId;
 use crate::election::voters::{MachineId, VotersRead};
 
@@ -187,6 +188,14 @@ impl GroupRead {
     /// The maximum number of candidates that are read per group. The same limit applies to
     /// witnesses.
     pub const MAX_CANDIDATES: usize = 256;
+
+    /// Returns the only host that may take `lock`. Returns `None` if the group is not paused, or if
+    /// the paused leader is unknown or drained.
+    pub fn paused_leader<'a>(&'a self, lock: &'a LockState) -> Option<&'a str> {
+        let is_drained = |host: &str| self.drained.iter().any(|drained| drained == host);
+        let pause = self.pause.current.as_ref()?;
+        pause.reserves_lock_for(host_in(lock), is_drained)
+    }
 }
 
 /// The keys that the store has for individual VIPs of a group.

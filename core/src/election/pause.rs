@@ -8,7 +8,6 @@ use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-use crate::election::candidate::GroupRead;
 use crate::election::lock::{FORCED, LockState, VACANT};
 
 /// What the keys below the trigger key say about pausing the group.
@@ -60,16 +59,6 @@ impl Pause {
         let host = in_lock.or(recorded.map(|leader| leader.value.as_str()))?;
         let says_drained = recorded.is_some_and(|leader| leader.value == host && leader.is_drained);
         (!is_drained(host) && !says_drained).then_some(host)
-    }
-}
-
-impl GroupRead {
-    /// Returns the only host that may take `lock`. Returns `None` if the group is not paused, or if
-    /// the paused leader is unknown or drained.
-    pub fn paused_leader<'a>(&'a self, lock: &'a LockState) -> Option<&'a str> {
-        let is_drained = |host: &str| self.drained.iter().any(|drained| drained == host);
-        let pause = self.pause.current.as_ref()?;
-        pause.reserves_lock_for(host_in(lock), is_drained)
     }
 }
 

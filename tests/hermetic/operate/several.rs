@@ -276,3 +276,15 @@ fn switchover_picks_group_whose_name_matches_exactly_over_one_that_matches_by_su
         "{text}"
     );
 }
+
+#[test]
+fn pause_and_unpause_in_patroni_mode_point_to_patronictl() {
+    let directory = config_dir([]);
+    for (name, instead) in [
+        ("pause", "`patronictl pause`"),
+        ("unpause", "`patronictl resume`"),
+    ] {
+        let (status, text) = run(directory.path(), &[name, "--follow", "--config=pg.yml"]);
+        assert!(status == Some(1) && text.contains(instead), "{text}");
+    }
+}

@@ -170,3 +170,15 @@ fn cli_commands_find_groups_in_config_directory_of_a_stopped_service() {
         }
     });
 }
+
+#[test]
+fn unpause_includes_group_of_crashed_daemon() {
+    on_own_host(|_| {
+        drop(start("b"));
+        let (status, text) = run(&["unpause"]);
+        assert_eq!(status, Some(0), "{text}");
+        for group in ["vip/a", "vip/b"] {
+            assert!(text.contains(&format!("{group}: not paused")), "{text}");
+        }
+    });
+}

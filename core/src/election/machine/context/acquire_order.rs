@@ -85,7 +85,7 @@ impl MachineContext {
         free_at: Timestamp,
         is_vacant: bool,
     ) -> Timestamp {
-        if self.would_lead_first() && self.is_named() {
+        if self.would_lead_first() && self.is_named() || self.is_paused_leader() {
             return free_at;
         }
         let rank = self.group.better(own, self.priority());

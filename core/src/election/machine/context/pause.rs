@@ -35,8 +35,13 @@ impl MachineContext {
     pub(crate) fn is_excused_by_pause(&self) -> bool {
         matches!(self.health.checks(), Health::Bad(_) | Health::Stale)
             && self.health.is_known_undrained()
-            && self.lock_reserved_for() == Some(&self.params.value)
+            && self.is_paused_leader()
             && self.keeps(Rule::PausedLeaderReturns)
+    }
+
+    /// Returns whether a pause reserves the lock for this host.
+    pub(crate) fn is_paused_leader(&self) -> bool {
+        self.lock_reserved_for() == Some(&self.params.value)
     }
 
     /// Returns whether this host must leave the lock to the paused leader. It then neither takes
