@@ -35,6 +35,7 @@ mod service;
 mod setup;
 mod shared;
 mod site;
+mod switchovers;
 mod template;
 mod trouble;
 mod upgrade;
@@ -52,6 +53,7 @@ fn main() -> ExitCode {
     // Start the slowest tests first, so that the run does not end with one of them running alone.
     let trials = repair::trials()
         .into_iter()
+        .chain(switchovers::trials())
         .chain(go_tool::trials())
         .chain(further_host::trials())
         .chain(reboot::trials())

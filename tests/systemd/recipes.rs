@@ -199,7 +199,7 @@ systemctl daemon-reload
 systemctl start app";
 
 /// A script that creates and starts a PostgreSQL cluster, as Debian's package does on installation.
-const POSTGRES: &str = "cd /var
+pub(crate) const POSTGRES: &str = "cd /var
 install --directory --owner=postgres lib/postgresql log/postgresql /etc/postgresql
 pg_createcluster $(ls /usr/lib/postgresql | tail -n 1) main
 systemctl daemon-reload
@@ -207,7 +207,7 @@ systemctl start postgresql";
 
 /// Creates a test of docs/recipes.md that boots its own hosts. The test is marked as ignored if the
 /// program at the path `needs` is not installed.
-fn trial(name: &str, needs: Option<&str>, test: fn(&Hosts) -> Outcome) -> Trial {
+pub(crate) fn trial(name: &str, needs: Option<&str>, test: fn(&Hosts) -> Outcome) -> Trial {
     let test = move |hosts: &Hosts| hosts.follow("Before you begin").and_then(|()| test(hosts));
     trial_of(("recipes.md", ["web1", "web2"]), name, needs, test)
 }
