@@ -80,7 +80,11 @@ fn setup(store: Store, mover: Mover) -> Result<Setup, String> {
     Ok(match mover {
         Mover::Daemon => setup.daemon(site_daemon().args(flags)),
         Mover::VipManager => {
-            let vip_manager = parts::vip_manager().map_err(|error| chain(&error))?;
+            let vip_manager = match store {
+                Store::Consul => parts::vip_manager(),
+                Store::Etcd => parts::vip_manager2(),
+            };
+            let vip_manager = vip_manager.map_err(|error| chain(&error))?;
             setup
                 .daemon(
                     Program::elector(DAEMON)
