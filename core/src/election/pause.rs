@@ -8,7 +8,7 @@ use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-use crate::election::lock::{FORCED, LockState, VACANT};
+use crate::election::lock::{FORCED, LEAVING, LockState, VACANT};
 
 /// What the keys below the trigger key say about pausing the group.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -71,7 +71,8 @@ pub(crate) fn host_in(lock: &LockState) -> Option<&str> {
             ..
         }
         | LockState::Abandoned { value, .. } => {
-            Some(value.as_str()).filter(|name| ![VACANT, FORCED].contains(name))
+            // An abandoned lock keeps the suffix that its holder wrote for vip-manager.
+            Some(value.trim_end_matches(LEAVING)).filter(|name| ![VACANT, FORCED].contains(name))
         }
         LockState::Held { .. }
         | LockState::Missing

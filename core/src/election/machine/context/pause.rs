@@ -7,10 +7,15 @@ use crate::election::rules::Rule;
 use crate::election::status::PauseStatus;
 
 impl MachineContext {
-    /// Returns the group's pause. A host that may not read the pause's key ignores an earlier
-    /// pause, because it would never learn of its end.
-    pub(crate) fn current_pause(&self) -> Option<&Pause> {
-        self.pause.pause().filter(|_| self.has_candidates())
+    /// Returns the group's pause, as this host last read it.
+    pub(crate) const fn current_pause(&self) -> Option<&Pause> {
+        self.pause.pause()
+    }
+
+    /// Returns whether this host watches the keys below the trigger key. A host that knows of a
+    /// pause does so even after the store has refused a request, to learn when the pause ends.
+    pub(crate) fn watches_group(&self) -> bool {
+        self.has_candidates() || self.current_pause().is_some()
     }
 
     pub(crate) fn pause_status(&self) -> Option<PauseStatus> {
@@ -75,7 +80,7 @@ impl MachineContext {
     }
 
     /// Returns the paused leader that this host should write into the pause's key, if the key is
-    /// out of date. `serves` is whether this host leads and may hold the VIP.
+    /// out of date. `serves` is whether this host leads, and may replace the recorded leader.
     pub(crate) fn paused_leader_to_record(&self, serves: bool) -> Option<PausedLeader> {
         let recorded = self.current_pause()?.leader.as_ref();
         let is_recorded = recorded.is_some_and(|leader| leader.value == self.params.value);

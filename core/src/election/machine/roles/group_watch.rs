@@ -39,11 +39,11 @@ impl GroupWatch {
 
     pub(crate) fn deadline(&self, core: &MachineContext) -> Option<(Timestamp, DeadlineReason)> {
         let due = self.watch.deadline(DeadlineReason::Retry);
-        due.filter(|_| core.has_candidates())
+        due.filter(|_| core.watches_group())
     }
 
     pub(crate) fn send(&mut self, core: &mut MachineContext, now: Timestamp) {
-        if !core.has_candidates() {
+        if !core.watches_group() {
             return;
         }
         if core.pause.take_read() {
@@ -80,8 +80,12 @@ impl GroupWatch {
             Ok(Answer::Group(read)) => read.clone(),
             // The store has refused the read, so stop reading the other hosts' entries. The next
             // session enables that again. A host without a session keeps retrying instead: if it is
-            // unhealthy, it may never get a next session.
-            Err(failure) if failure.is_final() && !core.sessions.is_lacking() => {
+            // unhealthy, it may never get a next session. So does a host that knows of a pause.
+            Err(failure)
+                if failure.is_final()
+                    && !core.sessions.is_lacking()
+                    && core.current_pause().is_none() =>
+            {
                 core.problems.disable(Feature::Candidates, failure);
                 // The watch starts over if the feature is enabled again.
                 (self.watch, self.index) = (Attempt::Due(now), 0);

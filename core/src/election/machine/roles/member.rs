@@ -203,13 +203,17 @@ impl Member {
         self.pause_record.send(core, now, serving);
     }
 
-    /// Returns the ID of `session` if this host leads with it, and no hook holds the VIP back.
+    /// Returns the ID of `session` if this host leads with it, and may record itself as the paused
+    /// leader. While a hook holds the VIP back, it may only if no other leader is recorded.
     fn serving<'a>(
         &self,
         core: &MachineContext,
         session: Option<&'a Session>,
     ) -> Option<&'a SessionId> {
-        let serves = self.leading().is_some() && core.hooks.allow_vip();
+        let is_first = core
+            .current_pause()
+            .is_some_and(|pause| pause.leader.is_none());
+        let serves = self.leading().is_some() && (core.hooks.allow_vip() || is_first);
         session.filter(|_| serves).map(|session| &session.id)
     }
 
