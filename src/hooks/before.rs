@@ -116,10 +116,11 @@ async fn run_command(
             }
             Hook::BeforeStandby => HookKind::Standby,
         };
+        let term = group.borrow().current_term();
         let state = HookState {
             role,
             reason,
-            term: group.borrow().latest_term(),
+            term: term.or_else(|| group.borrow().latest_term()),
             leader: Some(group.borrow().about.value.clone()),
         };
         info!(

@@ -25,6 +25,13 @@ use super::verdict::network::NetworkReport;
 use super::verdict::{Kind, Patroni, Reason, State};
 use super::why::NotLeading;
 
+/// Returns the snapshot of a healthy leader that has read its lock.
+pub(super) fn leading_snapshot() -> super::snapshot::Snapshot {
+    let mut site = Site::new();
+    site.codes();
+    site.a.snapshot
+}
+
 /// Injects a fault into the test site if the flag is true, and removes it otherwise.
 type Fault = fn(&mut Site, bool);
 

@@ -26,16 +26,14 @@ pub(super) struct PeerHooks {
 impl Snapshot {
     /// Returns this leader's term, or `None` if this host does not lead or has yet to read the lock.
     ///
-    /// Unlike `term`, this is also set if the host has resumed leading after its lease expired, and
-    /// the lock has not changed since the earlier term.
+    /// Unlike `term`, this is also set if the lock's index is no higher than an earlier term. That
+    /// happens if the host resumes leading after its lease has expired, or if the store was restored.
     pub(crate) fn current_term(&self) -> Option<u64> {
         let Some(LockState::Held { by, index, .. }) = &self.lock else {
             return self.term;
         };
-        let is_resumed = self.role == Role::Leader
-            && self.status.session.as_ref() == Some(by)
-            && *index == self.highest_term;
-        self.term.or(is_resumed.then_some(*index))
+        let is_ours = self.role == Role::Leader && self.status.session.as_ref() == Some(by);
+        self.term.or(is_ours.then_some(*index))
     }
 
     /// Returns the last term that this host has had, if any.
@@ -101,5 +99,19 @@ impl Snapshot {
     fn hooks_of(&self, session: &SessionId) -> Option<&PeerHooks> {
         let mut all = self.peer_hooks.iter();
         all.find(|hooks| hooks.session == session.as_str())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn leader_has_term_after_restore_has_lowered_index_of_lock() {
+        let mut snapshot = crate::status::tests::leading_snapshot();
+        let index = snapshot.term.take();
+        snapshot.highest_term = 1000;
+        assert!(index.is_some_and(|index| index < 1000));
+        assert_eq!(snapshot.current_term(), index);
     }
 }
