@@ -32,6 +32,7 @@ use std::future;
 use std::sync::Arc;
 
 use tokio::sync::watch;
+use vip_core::election::cause::Cause;
 use vip_core::election::health::Health;
 use vip_store::any::{Any, AnyConnection};
 use vip_store::consul::Client;
@@ -235,12 +236,17 @@ async fn publish_sums(
             healths.publish(configured.groups.iter().map(|group| {
                 let id = group.check_id.as_deref();
                 let check = id.map(|id| poll::counted(polled.get(id), only_warns));
-                let of_host = [probes.health(&group.group), catalog.maintenance(id)];
-                // A paused leader ignores a failing check but not a drain, so the check must not
-                // hide a drain, even one that has not been read yet.
-                let health = match *drain == Health::Good {
-                    true => evaluate::sum(of_host.into_iter().chain(check)),
-                    false => drain.clone(),
+                let of_host = [
+                    probes.health(&group.group),
+                    catalog.maintenance(id),
+                    drain.clone(),
+                ];
+                let health = match evaluate::sum(of_host.into_iter().chain(check)) {
+                    // A paused leader ignores a failing check, but must still obey the drain.
+                    Health::Bad(why) if *drain == Health::Drained => {
+                        Health::Bad(why.with(Cause::HostDrained))
+                    }
+                    health => health,
                 };
                 (group.group.as_str(), health)
             }))

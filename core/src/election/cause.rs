@@ -52,6 +52,8 @@ pub enum Cause {
     UnitMissing,
     /// The systemd unit of a health probe is a wrapper, and its part with this name is not running.
     StoppedPart(String),
+    /// The host whose health check fails is also drained in all its groups.
+    HostDrained,
 }
 
 impl Cause {

@@ -120,10 +120,6 @@ impl MachineContext {
                 | StepDownReason::Preempted(_)
                 | StepDownReason::VipManagerStopped
         );
-        let is_healthy = match self.health.checks() {
-            Health::Good | Health::Unknown | Health::Drained => true,
-            Health::Bad(_) | Health::Stale | Health::Failing { .. } => false,
-        };
-        is_planned && (is_healthy || self.stays_for_pause())
+        is_planned && (!self.health.has_failing_check() || self.stays_for_pause())
     }
 }

@@ -46,7 +46,7 @@ impl MachineContext {
 
     /// Returns how the step-down in progress ends, or `None` while its hook has not ended.
     ///
-    /// A planned move is cancelled if the hook has failed, or if the lock cannot be handed over any
+    /// A planned move is cancelled if the hook has failed on a healthy host, or if the lock cannot be handed over any
     /// more. But if the leader has to go anyway by now, as `current` says, it does so for that
     /// reason, and does not run the hook a second time.
     pub(crate) fn finish_leaving(
@@ -58,8 +58,10 @@ impl MachineContext {
             return None;
         }
         let begun = self.leaving.take()?;
-        let has_failed =
-            self.hooks.has_failed_to_leave() && self.keeps(Rule::FailedHookCancelsMove);
+        // If the service is broken, `before-leader` would probably fail too, and leave the VIP down.
+        let has_failed = self.hooks.has_failed_to_leave()
+            && !self.health.has_failing_check()
+            && self.keeps(Rule::FailedHookCancelsMove);
         if !self.is_planned(&begun.reason) || can_hand_over && !has_failed {
             return Some(Leave::Proceed(begun));
         }

@@ -3,6 +3,7 @@
 //! Invariant: with each new session, the host must read from the store again whether it is drained.
 //! It does not count as healthy until that read has succeeded, or the host has given up on it.
 
+use crate::election::cause::Cause;
 use crate::election::health::Health;
 use crate::election::lease::LeaseParams;
 use crate::election::rules::Rule;
@@ -55,6 +56,20 @@ impl HostHealth {
         matches!(self.checks, Health::Failing { .. })
     }
 
+    /// Returns whether any check fails, or has not passed for too long.
+    pub(crate) const fn has_failing_check(&self) -> bool {
+        match self.checks {
+            Health::Good | Health::Unknown | Health::Drained => false,
+            Health::Bad(_) | Health::Stale | Health::Failing { .. } => true,
+        }
+    }
+
+    /// Returns whether an operator has drained this host in all its groups.
+    fn is_host_drained(&self) -> bool {
+        self.checks == Health::Drained
+            || matches!(&self.checks, Health::Bad(why) if why.causes.contains(&Cause::HostDrained))
+    }
+
     pub(crate) fn record_checks(&mut self, now: Timestamp, health: Health) {
         if !self.is_failing() {
             self.failing_since = now;
@@ -69,19 +84,19 @@ impl HostHealth {
     pub(crate) fn overall(&self, reads_group: bool) -> Health {
         let drain = if reads_group { self.drain } else { Drain::Off };
         match (drain, &self.checks) {
-            (Drain::On, _) | (_, Health::Drained) => Health::Bad(DRAINED.into()),
+            _ if self.is_drained(reads_group) => Health::Bad(DRAINED.into()),
             (Drain::Unknown, Health::Good | Health::Failing { .. }) => Health::Unknown,
-            (Drain::Unknown | Drain::Off, health) => health.clone(),
+            (_, health) => health.clone(),
         }
     }
 
     pub(crate) fn is_drained(&self, reads_group: bool) -> bool {
-        self.checks == Health::Drained || reads_group && self.drain == Drain::On
+        self.is_host_drained() || reads_group && self.drain == Drain::On
     }
 
     /// Returns whether this host has read, during its current session, that it is not drained.
     pub(crate) fn is_known_undrained(&self) -> bool {
-        self.drain == Drain::Off && self.checks != Health::Drained
+        self.drain == Drain::Off && !self.is_host_drained()
     }
 
     /// Marks the drain state as unknown until the next read from the store, because an operator may

@@ -240,6 +240,27 @@ fn pause_stays_with_old_leader_until_successors_before_leader_succeeds() {
 }
 
 #[test]
+fn first_paused_leader_records_itself_during_before_leader() {
+    let mut bench = promoting();
+    show(&mut bench, paused(20, None));
+    assert!(bench.has_request(Kind::RecordPausedLeader));
+}
+
+#[test]
+fn unhealthy_paused_leader_switches_over_although_before_standby_fails() {
+    let mut bench = serving();
+    let mut read = paused(20, Some("web1"));
+    show(&mut bench, read.clone());
+    bench.step(Event::Health(Health::Bad("down".into())));
+    let to = Some("web2".into());
+    (read.index, read.request) = (21, Some(Request { index: 21, to }));
+    show(&mut bench, read);
+    bench.off();
+    end(&mut bench, Hook::BeforeStandby, false);
+    assert_eq!(successor(&bench).as_deref(), Some("web2"));
+}
+
+#[test]
 fn short_silence_during_before_standby_is_not_taken_for_unreachable_vip() {
     for (options, silence, came_unanswered) in [
         (with_hooks(), 5_000, false),

@@ -3,6 +3,8 @@
 use super::takeover::{confirmed_for, options, others, successor};
 use super::*;
 use crate::election::candidate::{GroupRead, Request};
+use crate::election::cause::Cause;
+use crate::election::explanation::Explanation;
 use crate::election::pause::{Pause, PausedLeader};
 
 /// Returns a read of a paused group whose pause's key names `leader`.
@@ -181,6 +183,43 @@ fn paused_leader_rereads_pause_before_it_takes_released_lock() {
         show(&mut bench, paused(9, Some(recorded)));
         assert_eq!(bench.has_request(Kind::Acquire), takes);
     }
+}
+
+#[test]
+fn paused_leader_takes_lock_that_it_abandoned_while_leaving() {
+    let mut bench = Bench::with(options(), others());
+    show(&mut bench, paused(7, Some("web1")));
+    let mut read = released(8);
+    read.state = LockState::Abandoned {
+        index: 8,
+        value: "web1 (leaving)".into(),
+        list: None,
+    };
+    bench.answer(Kind::Watch, Ok(Answer::Lock(read.clone())));
+    bench.answer_read(read);
+    let pause = bench.machine.status().pause.unwrap();
+    assert_eq!(pause.reserved_for.as_deref(), Some("web1"));
+}
+
+#[test]
+fn pause_outlasts_denied_read_and_ends_with_next_successful_one() {
+    let mut bench = paused_leader(Some("web1"));
+    confirmed_for(&mut bench, 200);
+    bench.answer(Kind::WatchGroup, Err(failure(FailureKind::Denied)));
+    bench.step(ill());
+    confirmed_for(&mut bench, 1000);
+    assert!(bench.leads());
+    bench.answer_group(21, others(), None);
+    assert!(!bench.leads());
+}
+
+#[test]
+fn unhealthy_paused_leader_hands_over_for_drain_of_all_groups() {
+    let mut bench = paused_leader(Some("web1"));
+    let reason = Explanation::from("down").with(Cause::HostDrained);
+    bench.step(Event::Health(Health::Bad(reason)));
+    bench.off();
+    assert_eq!(successor(&bench).as_deref(), Some("web3"));
 }
 
 #[test]
