@@ -104,8 +104,6 @@ impl Snapshot {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
-
     #[test]
     fn leader_has_term_after_restore_has_lowered_index_of_lock() {
         let mut snapshot = crate::status::tests::leading_snapshot();
