@@ -19,13 +19,14 @@ _vip_elector() {
     esac
     for word in "${COMP_WORDS[@]:1:COMP_CWORD-1}"; do
         case "$word" in
-            status|history|switchover|failover|drain|resume|retire) command="$word" ;;
+            status|history|switchover|failover|drain|resume|pause|unpause|retire) command="$word" ;;
         esac
     done
     case "$command $prev" in
         *" --to"|"switchover switchover"|"drain drain"|"resume resume"|"retire retire") names=hosts ;;
         *" --daemon"|*" --trigger-key"|"status status") names=groups ;;
         "history --json"|"history --wide"|"history "[!-]*|"failover --force"|"failover "[!-]*) names=groups ;;
+        "pause "[!-]*|"unpause --force"|"unpause "[!-]*) names=groups ;;
         "status --check"|"status --json"|"status --list"|"status --watch"|"status --wide"|"status "[!-]*|"switchover "[!-]*) names=groups ;;
     esac
     if [[ -z "$names" || "$cur" == -* ]]; then
