@@ -9,7 +9,7 @@ use vip_core::election::lock::LockState;
 use vip_store::entries::pause::PauseNote;
 use vip_store::text::{cut, printable};
 
-use super::since::Since;
+use super::since::{Since, VERBATIM};
 
 /// The most characters of an operator's name or a time that are shown.
 const MAX_NAME: usize = 80;
@@ -45,7 +45,7 @@ impl PauseReport {
     }
 
     /// Returns who has paused the group, when, for how long and why, as in "paused by ada@web1
-    /// since TIME: upgrade".
+    /// since TIME: “upgrade”".
     pub(crate) fn describe(&self) -> String {
         let since = self.since.as_deref().map(whole_seconds);
         let begun = match (&self.by, since) {
@@ -60,8 +60,11 @@ impl PauseReport {
     /// Returns the deadline and the reason, to follow the words "paused by NAME".
     pub(crate) fn terms(&self) -> String {
         let until = self.deadline().map(|time| format!(", until {time}"));
-        let reason = self.reason.as_deref();
-        let reason = reason.map(|reason| format!(": {}", cut(reason, MAX_QUOTED)));
+        let [open, close] = VERBATIM;
+        let reason = self.reason.as_deref().map(|reason| {
+            let reason = cut(reason, MAX_QUOTED).replace(VERBATIM, "\"");
+            format!(": {open}{reason}{close}")
+        });
         String::from_iter(until.into_iter().chain(reason))
     }
 
@@ -103,7 +106,7 @@ mod tests {
         };
         assert_eq!(
             describe(&note),
-            "paused by ada@web1 since 2026-11-22T12:00:00Z, until 2027-01-15 08:00:00 UTC: upgrade"
+            "paused by ada@web1 since 2026-11-22T12:00:00Z, until 2027-01-15 08:00:00 UTC: “upgrade”"
         );
         assert_eq!(describe(&PauseNote::default()), "paused");
         let hostile = PauseNote {

@@ -1,6 +1,9 @@
 //! Pure: formats and parses timestamps in status messages, as in "unhealthy since ...". Messages
 //! are stored and sent with an absolute time, which is shown to people as an age.
 
+/// The quotation marks around an operator's own words, in which a timestamp is shown as written.
+pub(crate) const VERBATIM: [char; 2] = ['“', '”'];
+
 /// The phrasing by which a timestamp is attached to a statement.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Since {

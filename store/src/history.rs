@@ -76,8 +76,10 @@ impl PauseEvent {
         Self { at, what }
     }
 
+    /// Returns a copy that is safe to print. URLs stay whole, because an operator has written them
+    /// for others to follow, as to a ticket.
     fn sanitized(&self) -> Self {
-        let (at, what) = (line(&self.at), line(&self.what));
+        let [at, what] = [&self.at, &self.what].map(|text| cut(&printable(text), MAX_TEXT));
         Self { at, what }
     }
 }

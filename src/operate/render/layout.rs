@@ -6,7 +6,7 @@ use std::time::SystemTime;
 use vip_base::calendar;
 
 use crate::cli::style::Style;
-use crate::status::since::Since;
+use crate::status::since::{Since, VERBATIM};
 
 /// The minimum width at which text is word-wrapped. Below this, wrapping is left to the terminal.
 const MIN_WRAP_WIDTH: usize = 24;
@@ -60,8 +60,19 @@ impl Layout {
         })
     }
 
-    /// Replaces the times in a text by ages: `since 2026-11-22T12:03:11Z` by `for 5m`.
+    /// Replaces the times in a text by ages: `since 2026-11-22T12:03:11Z` by `for 5m`. Times in
+    /// an operator's [own words](VERBATIM) stay as they are.
     pub(crate) fn with_ages(&self, text: &str) -> String {
+        let [open, close] = VERBATIM;
+        let convert = |part: &str| {
+            let quote = part.rfind(open).filter(|_| part.ends_with(close));
+            let (own, quoted) = part.split_at(quote.unwrap_or(part.len()));
+            self.with_all_ages(own) + quoted
+        };
+        text.split_inclusive(close).map(convert).collect()
+    }
+
+    fn with_all_ages(&self, text: &str) -> String {
         let (mut done, mut rest) = (String::new(), text);
         while let Some((before, moment, after)) = self.now.and_then(|_| split_at_time(rest)) {
             let age = self.age(moment);
@@ -188,6 +199,10 @@ mod tests {
                 "on the word of web2 for 2d",
             ),
             ("  2026-11-22T12:03:19Z  Tor", "  0s ago  Tor"),
+            (
+                "“ 2026-11-22T12:03:01Z: “until\n2026-11-22T13:00:00Z” 2026-11-22T12:03:01Z",
+                "“ 10s ago: “until\n2026-11-22T13:00:00Z” 10s ago",
+            ),
             ("TZ 2026-11-22T é T", "TZ 2026-11-22T é T"),
         ] {
             assert_eq!(layout(80).with_ages(text), expected);

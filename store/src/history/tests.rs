@@ -252,7 +252,7 @@ fn pauses_are_recorded_once_and_leave_room_for_moves() {
     let paused = |number: u64| {
         Event::Pause(PauseEvent {
             at: rfc3339(time(number)),
-            what: format!("paused by ada: {number:0100}"),
+            what: format!("paused by ada: https://tickets/{number:090}"),
         })
     };
     let mut history = History::default();
@@ -261,6 +261,7 @@ fn pauses_are_recorded_once_and_leave_room_for_moves() {
     let events = Vec::from_iter([first].into_iter().chain(events));
     history.add("a", &events, &Requesters::default());
     assert_eq!(history.pauses.len(), 30);
+    assert!(history.pauses[29].what.ends_with("029"));
     for (groups, kept) in [(1, PAUSE_EVENTS), (100, 1), (1000, 0)] {
         let stored = History::parse(&history.to_bytes(groups)).unwrap();
         assert_eq!(stored.pauses, history.pauses[30 - kept..], "{groups}");

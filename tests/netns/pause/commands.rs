@@ -94,7 +94,7 @@ fn deadline(cluster: &mut Cluster, leader: &str) -> Outcome {
             false => Err(printed),
         }
     })?;
-    for text in [&format!("@{standby}: disk swap"), "UTC: reboot"] {
+    for text in [&format!("@{standby}: “disk swap”"), "UTC: “reboot”"] {
         assert!(history.contains(text), "{history}");
     }
     assert!(run(cluster, standby, &["unpause"])?.contains("not paused"));

@@ -46,7 +46,7 @@ fn paused_group_is_at_risk_and_names_operator_time_and_reason() {
     assert!(
         verdict
             .summary()
-            .ends_with("paused by ada@a since 2026-11-22T12:00:00Z: upgrade")
+            .ends_with("paused by ada@a since 2026-11-22T12:00:00Z: “upgrade”")
     );
 }
 
