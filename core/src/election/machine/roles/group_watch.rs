@@ -94,11 +94,9 @@ impl GroupWatch {
             Ok(_) | Err(_) => {
                 self.watch = Attempt::Due(now + self.backoff.next(&mut core.rng));
                 self.unseen = self.unseen.saturating_add(1);
-                if self.unseen >= FIRST_READ_ATTEMPTS {
-                    core.pause.stop_suspecting();
-                    if !core.lacks_tombstones() {
-                        core.health.assume_not_drained();
-                    }
+                core.pause.record_failed_read();
+                if self.unseen >= FIRST_READ_ATTEMPTS && !core.lacks_tombstones() {
+                    core.health.assume_not_drained();
                 }
                 return Some(false);
             }

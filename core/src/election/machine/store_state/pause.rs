@@ -8,11 +8,18 @@ use alloc::string::String;
 use crate::election::lock::LockState;
 use crate::election::pause::{Pause, host_in};
 
+/// After this many failed reads of the pause's key, a leader assumes that there is no pause, so that
+/// a failing health check still moves the VIP.
+const READ_ATTEMPTS: u32 = 3;
+
 #[derive(Debug, Default)]
 pub(crate) struct PauseView {
     pause: Option<Pause>,
     /// Whether a pause is possible, although this process has not read the pause's key yet.
     is_suspected: bool,
+    /// How many reads have failed since this process first led. `None` until then, because reads that
+    /// fail during an outage of the store say nothing about the time after it.
+    failed_reads: Option<u32>,
     /// The index of the lock when it was last seen, and the host that it named.
     lock: (Option<u64>, Option<String>),
     /// Whether the lock has stopped naming a host since the pause's key was read. Another host may
@@ -52,9 +59,12 @@ impl PauseView {
         (self.is_suspected, self.is_outdated, self.wants_read) = (false, false, false);
     }
 
-    /// Gives up waiting for the first read of the pause's key.
-    pub(crate) const fn stop_suspecting(&mut self) {
-        self.is_suspected = false;
+    /// Records that a read of the pause's key has failed.
+    pub(crate) const fn record_failed_read(&mut self) {
+        if let Some(count) = &mut self.failed_reads {
+            *count = count.saturating_add(1);
+            self.is_suspected &= *count < READ_ATTEMPTS;
+        }
     }
 
     /// Records the state of the lock, as this host sees it as a standby.
@@ -70,10 +80,28 @@ impl PauseView {
     /// Records that this host, whose name is `own_value`, has become the leader.
     pub(crate) fn begin_tenure(&mut self, own_value: &str) {
         self.lock = (None, Some(own_value.into()));
+        self.failed_reads.get_or_insert(0);
     }
 
     /// Returns whether the pause's key must be read again, by a request that is sent after now.
     pub(crate) fn take_read(&mut self) -> bool {
         core::mem::take(&mut self.wants_read)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn pause_is_ruled_out_only_by_reads_that_fail_after_host_has_led() {
+        let mut view = PauseView::new(true);
+        (0..10).for_each(|_| view.record_failed_read());
+        view.begin_tenure("web1");
+        for _ in 0..READ_ATTEMPTS {
+            assert!(view.is_suspected());
+            view.record_failed_read();
+        }
+        assert!(!view.is_suspected());
     }
 }
