@@ -103,6 +103,14 @@ fn standbys(cluster: &Cluster, leader: &str) -> Vec<String> {
         .collect()
 }
 
+/// Runs a command that must fail, and returns its output.
+fn refused(cluster: &Cluster, host: &str, words: &[&str]) -> Outcome<String> {
+    match run(cluster, host, words) {
+        Ok(printed) => Err(format!("{words:?} succeeded: {printed}").into()),
+        Err(printed) => Ok(printed),
+    }
+}
+
 /// Pauses the group from a standby once all hosts can lead, and returns that standby.
 fn pause(cluster: &Cluster, leader: &str) -> Outcome<String> {
     until("every host to be a standby", LIMIT, || cluster.ready())?;
@@ -190,7 +198,7 @@ fn restarts(cluster: &mut Cluster, leader: &str) -> Outcome {
 
     // The service is still down, so the end of the pause would move the VIP.
     until_verdict(cluster, standby, "at-risk", "disk swap")?;
-    let refusal = run(cluster, standby, &["unpause"]).unwrap_err();
+    let refusal = refused(cluster, standby, &["unpause"])?;
     assert!(
         refusal.contains("would move") && refusal.contains("--force"),
         "{refusal}"

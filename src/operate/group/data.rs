@@ -7,6 +7,7 @@ use vip_core::election::candidate::{Candidate, GroupRead};
 use vip_core::election::lock::LockState;
 use vip_core::election::session::SessionId;
 use vip_store::admin::{Attribution, Check, Instance, Session};
+use vip_store::entries::is_trigger_value;
 use vip_store::history::Move;
 use vip_store::reason::NotLeadingReason;
 use vip_store::session_name::value_of;
@@ -167,6 +168,12 @@ pub(crate) fn host_data(group: &str, data: &GroupData, at: u64) -> BTreeMap<Stri
     }
     for known in &data.entries.known {
         host_data.entry(known.value.clone()).or_default().is_known = true;
+    }
+    // A paused group waits for its leader, even if no host has recorded that leader as known.
+    if let Some(leader) = data.entries.paused_leader(&data.lock)
+        && is_trigger_value(leader)
+    {
+        host_data.entry(leader.to_owned()).or_default().is_known = true;
     }
     // Hide hosts that are offline and no longer listed as known. A dead host's Consul service
     // remains for days, even after `retire`.

@@ -129,3 +129,13 @@ fn rebalance_moves_no_paused_group() {
     };
     assert_eq!((moves(usual), moves(paused)), (1, 0));
 }
+
+#[test]
+fn paused_leader_that_has_left_no_other_key_can_be_drained() {
+    let mut data = without_leader();
+    edit(&mut data.sessions).remove(0);
+    edit(&mut data.services).remove(0);
+    let view = seen("desk", data);
+    assert_eq!(view.host("web1").unwrap().role, HostRole::Missing);
+    assert_eq!(refuse::drain(&[view], "web1"), Ok(()));
+}

@@ -11,7 +11,7 @@ use vip_lab::process::{Log, Process};
 use vip_lab::time::until;
 
 use super::{
-    LIMIT, Mover, Outcome, PAST_FAILOVER, assert_stayed, pause, setup, standbys, trial,
+    LIMIT, Mover, Outcome, PAST_FAILOVER, assert_stayed, pause, refused, setup, standbys, trial,
     until_served_by, until_verdict,
 };
 use crate::roster::run;
@@ -62,7 +62,7 @@ fn moves(cluster: &mut Cluster, a: &str) -> Outcome {
     until("every host to be a standby", LIMIT, || cluster.ready())?;
     cluster.kill_daemon(b)?;
     until_verdict(cluster, c, "down", &format!("paused and {b}"))?;
-    let refusal = run(cluster, c, &["failover", "--force"]).unwrap_err();
+    let refusal = refused(cluster, c, &["failover", "--force"])?;
     assert!(refusal.contains(b.as_str()), "{refusal}");
     until("the switchover", LIMIT, || {
         run(cluster, c, &["switchover", a])
@@ -203,7 +203,7 @@ fn several_daemons() -> Result<(), String> {
         run(cluster, "web1", &["pause"])?;
         fs::write(&sick, "")?;
         log.wait_for("although it is not healthy", 0, LIMIT)?;
-        let refusal = run(cluster, "web1", &["unpause"]).unwrap_err();
+        let refusal = refused(cluster, "web1", &["unpause"])?;
         assert!(refusal.contains("would go down"), "{refusal}");
         assert_eq!(paused(cluster, "web1")?, [true, true]);
         run(cluster, "web1", &["unpause", "--force"])?;
@@ -243,7 +243,7 @@ fn denied() -> Result<(), String> {
         let mark = log.len();
         cluster.start_daemon(standby)?;
         log.wait_for("cannot register as a standby", mark, LIMIT)?;
-        let refusal = run(cluster, leader, &["pause"]).unwrap_err();
+        let refusal = refused(cluster, leader, &["pause"])?;
         assert!(
             refusal.contains(&format!("{standby} would ignore the pause")),
             "{refusal}"
