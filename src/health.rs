@@ -241,13 +241,11 @@ async fn publish_sums(
                     catalog.maintenance(id),
                     drain.clone(),
                 ];
-                let health = match evaluate::sum(of_host.into_iter().chain(check)) {
-                    // A paused leader ignores a failing check, but must still obey the drain.
-                    Health::Bad(why) if *drain == Health::Drained => {
-                        Health::Bad(why.with(Cause::HostDrained))
-                    }
-                    health => health,
-                };
+                let mut health = evaluate::sum(of_host.into_iter().chain(check));
+                // A paused leader ignores a failing check, but must still obey the drain.
+                if let (Health::Bad(why), Health::Drained) = (&health, &*drain) {
+                    health = Health::Bad(why.clone().with(Cause::HostDrained));
+                }
                 (group.group.as_str(), health)
             }))
         };
