@@ -643,7 +643,7 @@ impl<S: Store, C: Clock, M: SessionRecorder, O: Peers> Driver<S, C, M, O> {
             probes.record_reports(&self.snapshot_tx.borrow());
         }
         let snapshot = self.snapshot_tx.borrow();
-        let progress = (snapshot.status.hook, snapshot.held, snapshot.current_term());
+        let progress = (snapshot.status.hook, snapshot.held, snapshot.term);
         if std::mem::replace(&mut self.hook_progress, progress) != progress {
             self.runner.hooks.report_progress();
         }

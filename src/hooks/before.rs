@@ -111,16 +111,15 @@ async fn run_command(
         let role = match hook {
             Hook::BeforeLeader => {
                 // A host that has acquired a free lock learns its term only from the next read.
-                let _ = group.wait_for(|seen| seen.current_term().is_some()).await;
+                let _ = group.wait_for(|seen| seen.term.is_some()).await;
                 HookKind::Leader
             }
             Hook::BeforeStandby => HookKind::Standby,
         };
-        let term = group.borrow().current_term();
         let state = HookState {
             role,
             reason,
-            term: term.or_else(|| group.borrow().latest_term()),
+            term: group.borrow().last_term,
             leader: Some(group.borrow().about.value.clone()),
         };
         info!(

@@ -126,8 +126,11 @@ pub struct Snapshot {
     /// `status.health` does not always show that. It reports the drain instead while the host is
     /// drained, and also hides the result while the daemon cannot read whether the host is drained.
     pub(crate) passes_checks: bool,
-    /// The highest value of `term` that this host has had. A new term must exceed it.
-    highest_term: u64,
+    /// The last value of `term`, which stays set after this host has stopped leading.
+    pub(crate) last_term: Option<u64>,
+    /// The lock's index when this host last saw that it did not hold the lock. A read with a lower
+    /// index is from an earlier tenure, and must not set `term`.
+    min_term: u64,
     /// When the store last stopped confirming this leader's lock, leaving only its peers (voters)
     /// to extend its lease.
     on_voters_since: SystemTime,
@@ -191,7 +194,8 @@ impl Snapshot {
             expired_leases: 0,
             others: Arc::default(),
             passes_checks: false,
-            highest_term: 0,
+            last_term: None,
+            min_term: 0,
             on_voters_since: at,
             unanswered_since: at,
             failed: None,

@@ -3,12 +3,10 @@
 use vip_base::lock::lock;
 use vip_core::election::candidate::GroupRead;
 use vip_core::election::hook::Hook;
-use vip_core::election::lock::LockState;
 use vip_core::election::session::SessionId;
 use vip_core::election::time::Timestamp;
 
 use super::Snapshot;
-use crate::status::Role;
 use crate::status::checks::Checks;
 use crate::status::hook_report::HookReport;
 use crate::status::verdict::HostReport;
@@ -24,23 +22,6 @@ pub(super) struct PeerHooks {
 }
 
 impl Snapshot {
-    /// Returns this leader's term, or `None` if this host does not lead or has yet to read the lock.
-    ///
-    /// Unlike `term`, this is also set if the lock's index is no higher than an earlier term. That
-    /// happens if the host resumes leading after its lease has expired, or if the store was restored.
-    pub(crate) fn current_term(&self) -> Option<u64> {
-        let Some(LockState::Held { by, index, .. }) = &self.lock else {
-            return self.term;
-        };
-        let is_ours = self.role == Role::Leader && self.status.session.as_ref() == Some(by);
-        self.term.or(is_ours.then_some(*index))
-    }
-
-    /// Returns the last term that this host has had, if any.
-    pub(crate) fn latest_term(&self) -> Option<u64> {
-        Some(self.highest_term).filter(|term| *term > 0)
-    }
-
     /// Returns whether `leader` reports that it keeps the VIP down for a hook.
     ///
     /// The report counts for at most the hook's timeout, because the leader may have become unable
@@ -70,7 +51,7 @@ impl Snapshot {
             timeouts_ms: timeouts.cloned().unwrap_or_default(),
             running: self.status.hook.map(|hook| hook.name().to_owned()),
             serving_term: self
-                .current_term()
+                .term
                 .filter(|_| self.held && self.status.hook.is_none()),
             failures: failures
                 .map(|(hook, failure)| (hook.to_owned(), failure))
@@ -99,17 +80,5 @@ impl Snapshot {
     fn hooks_of(&self, session: &SessionId) -> Option<&PeerHooks> {
         let mut all = self.peer_hooks.iter();
         all.find(|hooks| hooks.session == session.as_str())
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    #[test]
-    fn leader_has_term_after_restore_has_lowered_index_of_lock() {
-        let mut snapshot = crate::status::tests::leading_snapshot();
-        let index = snapshot.term.take();
-        snapshot.highest_term = 1000;
-        assert!(index.is_some_and(|index| index < 1000));
-        assert_eq!(snapshot.current_term(), index);
     }
 }

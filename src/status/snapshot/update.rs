@@ -9,7 +9,6 @@ use vip_core::election::call::{Answer, Failure};
 use vip_core::election::candidate::GroupRead;
 use vip_core::election::lock::LockState;
 use vip_core::election::machine::Event;
-use vip_core::election::session::SessionId;
 use vip_core::election::status::{Phase, Status, StepDownReason};
 use vip_core::election::target::Blocker;
 use vip_core::election::time::Timestamp;
@@ -26,9 +25,6 @@ use crate::status::{Role, TRANSITIONS, Transition};
 #[derive(Debug, Default)]
 #[must_use]
 pub struct EventSummary {
-    /// The session that holds the lock, and the key's index, if the event was a read that showed a
-    /// held lock.
-    holder: Option<(SessionId, u64)>,
     /// Whether the event changed something that the election's status does not cover, such as the
     /// VIP's state or a host's report.
     has_changed: bool,
@@ -63,8 +59,12 @@ impl Snapshot {
                 if self.lock.as_ref() != Some(&read.state) {
                     (self.lock, summary.has_changed) = (Some(read.state.clone()), true);
                 }
-                if let LockState::Held { by, index, .. } = &read.state {
-                    summary.holder = Some((by.clone(), *index));
+                if read
+                    .state
+                    .holder()
+                    .is_none_or(|by| Some(by) != self.status.session.as_ref())
+                {
+                    self.min_term = read.state.index().unwrap_or(self.min_term);
                 }
             }
             Ok(Answer::Group(group)) => {
@@ -139,7 +139,7 @@ impl Snapshot {
         if !reasons.is_some_and(|(was, is)| is.is_same_as(&was)) {
             self.why_since = at;
         }
-        let has_new_term = self.update_term(event.holder);
+        let has_new_term = self.update_term();
         let has_host_changed = self.update_hosts(at, event.has_host_changed, step_down_reason);
         event.has_changed || has_new_term || has_host_changed || differ(&before, &self.status)
     }
@@ -180,14 +180,14 @@ impl Snapshot {
 
     /// Sets `term` from the first read that shows this leader holding the lock. Returns whether it
     /// was set by this call.
-    fn update_term(&mut self, holder: Option<(SessionId, u64)>) -> bool {
-        let Some((session, index)) = holder else {
+    fn update_term(&mut self) -> bool {
+        let Some(LockState::Held { by, index, .. }) = &self.lock else {
             return false;
         };
-        let is_ours = self.role == Role::Leader && self.status.session == Some(session);
-        let is_new = is_ours && self.term.is_none() && index > self.highest_term;
+        let is_ours = self.role == Role::Leader && self.status.session.as_ref() == Some(by);
+        let is_new = is_ours && self.term.is_none() && *index >= self.min_term;
         if is_new {
-            (self.term, self.highest_term) = (Some(index), index);
+            (self.term, self.last_term) = (Some(*index), Some(*index));
         }
         is_new
     }
@@ -215,4 +215,52 @@ pub(super) fn differ(before: &Status, after: &Status) -> bool {
         return *before != after;
     }
     before != after
+}
+
+#[cfg(test)]
+mod tests {
+    use vip_core::election::lock::LockRead;
+    use vip_core::election::session::SessionId;
+
+    use super::*;
+
+    /// Shows a leader these reads of the lock after it has stopped leading and leads again. Each
+    /// read is the lock's index, and whether this host holds the lock. Returns the new term.
+    fn term_after(first_term: u64, reads: &[(u64, bool)]) -> Option<u64> {
+        let mut snapshot = crate::status::tests::leading_snapshot();
+        (snapshot.term, snapshot.last_term) = (None, Some(first_term));
+        for &(index, is_ours) in reads {
+            let state = LockState::Held {
+                by: SessionId::new(if is_ours { "a" } else { "b" }),
+                value: String::new(),
+                index,
+                is_marked: true,
+                is_leaving: false,
+                list: None,
+            };
+            let read = Answer::Lock(LockRead {
+                index,
+                created: 1,
+                state,
+            });
+            snapshot.record_response(&Ok(read), &mut EventSummary::default());
+            snapshot.update_term();
+        }
+        snapshot.term
+    }
+
+    #[test]
+    fn leader_that_resumes_with_unchanged_lock_has_its_term_again() {
+        assert_eq!(term_after(5, &[(5, true)]), Some(5));
+    }
+
+    #[test]
+    fn leader_has_term_after_restore_has_lowered_index_of_lock() {
+        assert_eq!(term_after(1000, &[(3, false), (4, true)]), Some(4));
+    }
+
+    #[test]
+    fn late_read_from_earlier_tenure_does_not_set_term() {
+        assert_eq!(term_after(5, &[(7, false), (5, true), (9, true)]), Some(9));
+    }
 }
