@@ -123,6 +123,21 @@ fn failed_before_standby_cancels_switchover_and_reruns_before_leader() {
 }
 
 #[test]
+fn switchover_is_cancelled_if_its_target_has_left_during_before_standby() {
+    let mut bench = serving();
+    request_switchover(&mut bench);
+    bench.off();
+    let mut rest = others();
+    rest.retain(|candidate| candidate.value != "web2");
+    let mut read = fixtures::group_read(rest);
+    read.index = 21;
+    show(&mut bench, read);
+    end(&mut bench, Hook::BeforeStandby, true);
+    end(&mut bench, Hook::BeforeLeader, true);
+    assert!(wants_vip(&bench));
+}
+
+#[test]
 fn cancelled_drain_is_retried_after_growing_delay() {
     let mut bench = serving();
     bench.answer_drained(20, others(), &["web1"]);

@@ -37,8 +37,11 @@ impl Leading {
             false => Ability::GiveUpVip,
         };
         let step_down = StepDown::decide(core, now, ability);
-        if core.leaving.is_some() {
-            return match core.finish_leaving(step_down, can_hand_over)? {
+        if let Some(leaving) = &core.leaving {
+            // The chosen host may have gone while the hook ran. No other host must get its move.
+            let to = leaving.plan.to.as_deref();
+            let has_successor = to.is_none() || core.successor(own, to).is_some();
+            return match core.finish_leaving(step_down, can_hand_over && has_successor)? {
                 Leave::Proceed(step_down) => Some(step_down),
                 Leave::Cancelled(reason) => {
                     self.moves.record_failed_hook(core, now);
