@@ -116,6 +116,16 @@ impl<S: Admin> Operator<'_, S> {
                 "fix the service on another host",
             )?;
         }
+        let is_hopeless = |view: &&&GroupView| refuse::leaves_only_broken_hooks(view, host);
+        if let Some(GroupView { group, .. }) = views.iter().find(is_hopeless) {
+            let risk = format!(
+                "{group}: before-leader has failed or cannot be run on every standby, so no host may have the VIP after this drain"
+            );
+            let warning = format!(
+                "no standby may be able to add the VIP after this drain. To undo it: {resume}"
+            );
+            self.confirm_risk(host, consent, &risk, &warning, "fix the hook on a standby")?;
+        }
         let stopped =
             |view: &GroupView| refuse::successors_without_vip_manager(view, host).join(", ");
         if let Some(view) = views.iter().find(|view| !stopped(view).is_empty()) {

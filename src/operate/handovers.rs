@@ -229,7 +229,7 @@ impl<S: Admin> Operator<'_, S> {
         if let Err(error) = interruptible(following).await {
             return Err(
                 match (self.cancel_requests(&mut requests).await, requested) {
-                    (true, Some(_)) => error.and("the request was cancelled"),
+                    (true, Some(_)) => error.and("the request was cancelled, but a handover that has begun still completes; see `vip-elector status`"),
                     (false, Some(_)) => error,
                     (_, None) => error.and(
                         "groups that have moved stay where they are; see `vip-elector status`",

@@ -161,6 +161,12 @@ impl Operator<'_, AdminClient> {
         let (views, doubts) = wait::until(READY_TIMEOUT, poll).await?;
         let views = self.without_foreign(views)?;
         let (mut refusals, mut warnings) = (Vec::new(), Vec::new());
+        for view in views.iter().filter(|view| view.hosts.is_empty()) {
+            refusals.push(format!(
+                "{}: no host has joined this group; check the trigger key",
+                view.group
+            ));
+        }
         for ((host, support), groups) in doubts {
             let groups = Vec::from_iter(groups.iter().map(String::as_str));
             let groups = listed(&groups, MAX_LISTED_GROUPS);
@@ -220,7 +226,9 @@ impl Operator<'_, AdminClient> {
                 confirm("unpause anyway?", refused.to_owned())?;
             }
             Consent::NoTerminal | Consent::Refused => {
-                let why = format!("{effects}\n{refused}; add --force to unpause anyway");
+                let why = format!(
+                    "{effects}\n{refused}; run unpause again when that is no longer so, or add --force to unpause anyway"
+                );
                 return Err(Error::Refused(why));
             }
         }

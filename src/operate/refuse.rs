@@ -214,6 +214,19 @@ pub(super) fn leaves_only_failing(view: &GroupView, host: &str) -> bool {
             .is_some_and(|next| healthy_hosts(view).all(|other| other != next))
 }
 
+/// Returns whether a drain of this leader leaves the group to hosts whose `before-leader` is broken.
+pub(super) fn leaves_only_broken_hooks(view: &GroupView, host: &str) -> bool {
+    let is_broken = |other| {
+        view.hooks
+            .get(other)
+            .is_some_and(|hooks| hooks.cannot_take_over)
+    };
+    let mut others = eligible_hosts(view)
+        .filter(|other| *other != host)
+        .peekable();
+    view.leader.as_deref() == Some(host) && others.peek().is_some() && others.all(is_broken)
+}
+
 /// Returns the standbys with a stopped vip-manager that may get the lock if `host` is drained.
 pub(super) fn successors_without_vip_manager<'a>(view: &'a GroupView, host: &str) -> Vec<&'a str> {
     match view.leader.as_deref() == Some(host) {

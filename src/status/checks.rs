@@ -116,6 +116,13 @@ pub(crate) struct HookProgram {
     pub(crate) changed_at: Option<SystemTime>,
 }
 
+impl HookProgram {
+    /// Returns whether the hook has been edited since it ran as `command` at the time `at`.
+    pub(crate) fn has_changed_since(&self, command: &str, at: SystemTime) -> bool {
+        command != self.command || self.changed_at > Some(at)
+    }
+}
+
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Certificate {
     /// `client`, `ca`, or the URL of the server that presents the certificate.

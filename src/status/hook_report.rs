@@ -21,6 +21,9 @@ pub(crate) struct HookReport {
     /// The host's term, if it leads and no hook keeps its VIP down.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) serving_term: Option<u64>,
+    /// Whether `before-leader` cannot be run, or has failed and has not been edited since.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) cannot_take_over: bool,
     /// The last failure of each hook since the daemon's start.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) failures: BTreeMap<String, HookFailure>,

@@ -139,3 +139,19 @@ fn paused_leader_that_has_left_no_other_key_can_be_drained() {
     assert_eq!(view.host("web1").unwrap().role, HostRole::Missing);
     assert_eq!(refuse::drain(&[view], "web1"), Ok(()));
 }
+
+#[test]
+fn drain_is_risky_only_if_before_leader_is_broken_on_every_standby() {
+    for (is_broken, host, is_risky) in [
+        (true, "web1", true),
+        (false, "web1", false),
+        (true, "web2", false),
+    ] {
+        let mut view = seen("desk", paused());
+        view.hooks
+            .entry("web2".to_owned())
+            .or_default()
+            .cannot_take_over = is_broken;
+        assert_eq!(refuse::leaves_only_broken_hooks(&view, host), is_risky);
+    }
+}

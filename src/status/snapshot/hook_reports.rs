@@ -53,6 +53,7 @@ impl Snapshot {
             serving_term: self
                 .term
                 .filter(|_| self.held && self.status.hook.is_none()),
+            cannot_take_over: self.is_before_leader_broken(checks),
             failures: failures
                 .map(|(hook, failure)| (hook.to_owned(), failure))
                 .collect(),

@@ -17,6 +17,19 @@ const FIX_HOOK: &str = "check `journalctl -u 'vip-elector*'` on that host, fix t
     `vip-elector-renew` (restarts the daemon without dropping the VIP)";
 
 impl Snapshot {
+    /// Returns whether `before-leader` cannot be run, or has failed and has not been edited since.
+    pub(super) fn is_before_leader_broken(&self, checks: &Checks) -> bool {
+        let hook = Hook::BeforeLeader.name();
+        let mut programs = checks.hooks.get(&self.about.group).into_iter().flatten();
+        programs.any(|(name, program)| {
+            let has_failed = || {
+                matches!(lock(&self.about.hooks.unfinished).get(hook),
+                    Some(Failed { command, at }) if !program.has_changed_since(command, *at))
+            };
+            *name == hook && (program.obstacle.is_some() || has_failed())
+        })
+    }
+
     pub(super) fn evaluate_hooks(
         &self,
         checks: &Checks,
@@ -41,7 +54,7 @@ impl Snapshot {
             // started its service, because editing the hook does not rerun it.
             if let Some(Failed { command, at }) = &last_run
                 && (!leads || is_before_standby)
-                && (*command != program.command || program.changed_at > Some(*at))
+                && program.has_changed_since(command, *at)
             {
                 last_run = None;
             }

@@ -77,6 +77,8 @@ fn moves(cluster: &mut Cluster, a: &str) -> Outcome {
 }
 
 fn deadline(cluster: &mut Cluster, leader: &str) -> Outcome {
+    let refusal = refused(cluster, leader, &["pause", "--trigger-key=service/typo"])?;
+    assert!(refusal.contains("check the trigger key"), "{refusal}");
     let standby = &pause(cluster, leader)?;
     run(
         cluster,
