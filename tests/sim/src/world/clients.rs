@@ -144,6 +144,11 @@ impl World<'_> {
         {
             return Some("outages: a dead port and no third machine");
         }
+        // A host can mistake a handover after its unanswered acquire for a restore. It then leaves
+        // the lock to the others, which a pause forbids them to take.
+        if self.is_paused_leader(seat) == Some(true) && self.waits_for_long(seat) {
+            return Some("outages: a paused leader that suspects a restore");
+        }
         let restored = self.groups[seat.group].invariants.restored.as_ref()?;
         let is_recent = restored.came_after(self.now.saturating_sub(MAX_LOCK_DELAY));
         (is_recent && self.waits_for_long(seat)).then_some("outages: a wait after a restore")
