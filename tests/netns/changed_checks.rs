@@ -252,6 +252,10 @@ fn on_the_leader(cluster: &mut Cluster, leader: &str) -> Outcome {
 fn present_reason(cluster: &mut Cluster, leader: &str) -> Outcome {
     let ill = cluster.others(leader).next().ok_or("no standby")?;
     let (leader, mut wordings) = (cluster.host(leader)?, BTreeSet::new());
+    let wording = |printed: &str| {
+        let (_, words) = printed.split_once("exited with status ")?;
+        words.lines().next().map(str::to_owned)
+    };
     let since = Instant::now();
     for tens in [11, 12] {
         // Replace the file atomically, so that the health command never reads it empty.
@@ -270,21 +274,24 @@ fn present_reason(cluster: &mut Cluster, leader: &str) -> Outcome {
             // The command's output must not reach the leader, which reads the failure reason from
             // Consul's service metadata or from `vip-elector/daemons/`.
             assert!(!printed.contains(&format!("@{tens}0")), "{printed}");
-            if let Some((_, words)) = printed.split_once("exited with status ") {
-                wordings.extend(words.lines().next().map(str::to_owned));
-            }
+            wordings.extend(wording(&printed));
             printed
                 .contains(&format!("exited with status {tens}"))
                 .then_some(())
                 .ok_or(printed)
         })?;
     }
-    // A changed failure reason is written to the store at most once every 10 s.
+    // The reason changes with every run of the check, but that alone causes a write only every 10 s.
+    // One more wording may arrive early, with another change in the report of a new daemon.
+    while since.elapsed() < Duration::from_secs(15) {
+        std::thread::sleep(Duration::from_millis(300));
+        let (_, printed) = run_command(leader, &["status", "--json"])?;
+        wordings.extend(wording(&printed));
+    }
     assert!(
-        (2..=2 + since.elapsed().as_secs() / 10).contains(&(wordings.len() as u64)),
+        (2..=3 + since.elapsed().as_secs() / 10).contains(&(wordings.len() as u64)),
         "{wordings:?}"
     );
-    assert!(since.elapsed() >= Duration::from_secs(10));
     assert!(!ill.log().tail(100).contains("@120"));
     Ok(())
 }

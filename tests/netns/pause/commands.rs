@@ -43,6 +43,9 @@ pub(super) fn trials() -> Vec<Trial> {
             "pause_is_refused_if_host_cannot_read_keys",
             denied,
         ),
+        trial(Store::Consul, "pause_is_refused_for_mistyped_key", || {
+            setup(Store::Consul, Mover::Daemon)?.run(mistyped_key)
+        }),
     ];
     on_both_stores.chain(others).collect()
 }
@@ -76,9 +79,13 @@ fn moves(cluster: &mut Cluster, a: &str) -> Outcome {
     until_verdict(cluster, c, "at-risk", &format!("if {c} fails"))
 }
 
-fn deadline(cluster: &mut Cluster, leader: &str) -> Outcome {
+fn mistyped_key(cluster: &mut Cluster, leader: &str) -> Outcome {
     let refusal = refused(cluster, leader, &["pause", "--trigger-key=service/typo"])?;
     assert!(refusal.contains("check the trigger key"), "{refusal}");
+    Ok(())
+}
+
+fn deadline(cluster: &mut Cluster, leader: &str) -> Outcome {
     let standby = &pause(cluster, leader)?;
     run(
         cluster,
