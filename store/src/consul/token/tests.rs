@@ -1,4 +1,5 @@
 use std::path::Path;
+use std::pin::pin;
 use std::time::Duration;
 
 use super::*;
@@ -17,13 +18,30 @@ fn denied(file: &Path) -> (Server, Client) {
     (server, Client::new(&access).unwrap())
 }
 
-/// Sends one read, which is denied, while the token file is being polled.
+/// Sends one read, which is denied. The token file is read only after that denial.
 async fn send_read(client: &Client) {
-    let pending_read = client.read("k", Consistency::Default, GENEROUS);
     tokio::select! {
-        answer = pending_read => assert!(answer.is_err()),
-        () = follow(client.clone()) => {}
+        biased;
+        () = follow_after_denial(client) => {}
+        answer = client.read("k", Consistency::Default, GENEROUS) => assert!(answer.is_err()),
     }
+}
+
+/// Follows the token file once a denied request has asked for a reload. The clock stands still
+/// during that reload, so that the request waits for it however slow the machine is.
+async fn follow_after_denial(client: &Client) {
+    let reloads = client.token_reloads();
+    reloads.wanted.notified().await;
+    let mut done = reloads.done.subscribe();
+    let mut following = pin!(follow(client.clone()));
+    tokio::time::pause();
+    tokio::select! {
+        biased;
+        () = &mut following => {}
+        _ = done.changed() => {}
+    }
+    tokio::time::resume();
+    following.await;
 }
 
 #[tokio::test]
