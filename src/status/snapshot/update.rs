@@ -59,13 +59,7 @@ impl Snapshot {
                 if self.lock.as_ref() != Some(&read.state) {
                     (self.lock, summary.has_changed) = (Some(read.state.clone()), true);
                 }
-                if read
-                    .state
-                    .holder()
-                    .is_none_or(|by| Some(by) != self.status.session.as_ref())
-                {
-                    self.min_term = read.state.index().unwrap_or(self.min_term);
-                }
+                self.update_min_term(&read.state);
             }
             Ok(Answer::Group(group)) => {
                 summary.has_host_changed = self.observed_hosts.record_entries(group);
@@ -73,6 +67,17 @@ impl Snapshot {
             }
             Ok(Answer::Created(_) | Answer::Found(_) | Answer::LockDelay(_) | Answer::Done) => {}
             Err(failure) => self.counters.errors.count(failure.kind),
+        }
+    }
+
+    fn update_min_term(&mut self, lock: &LockState) {
+        let Some(index) = lock.index() else { return };
+        let own = self.status.session.as_ref();
+        if lock.holder().is_none_or(|by| Some(by) != own) {
+            self.min_term = index;
+        } else if self.role != Role::Leader {
+            // A restore of the store can give the lock back to this standby, with a lower index.
+            self.min_term = self.min_term.min(index);
         }
     }
 
@@ -224,27 +229,32 @@ mod tests {
 
     use super::*;
 
+    /// Shows the snapshot a read of the lock, which this host holds if `is_ours`.
+    fn read_lock(snapshot: &mut Snapshot, index: u64, is_ours: bool) {
+        let state = LockState::Held {
+            by: SessionId::new(if is_ours { "a" } else { "b" }),
+            value: String::new(),
+            index,
+            is_marked: true,
+            is_leaving: false,
+            list: None,
+        };
+        let read = Answer::Lock(LockRead {
+            index,
+            created: 1,
+            state,
+        });
+        snapshot.record_response(&Ok(read), &mut EventSummary::default());
+        snapshot.update_term();
+    }
+
     /// Shows a leader these reads of the lock after it has stopped leading and leads again. Each
     /// read is the lock's index, and whether this host holds the lock. Returns the new term.
     fn term_after(first_term: u64, reads: &[(u64, bool)]) -> Option<u64> {
         let mut snapshot = crate::status::tests::leading_snapshot();
         (snapshot.term, snapshot.last_term) = (None, Some(first_term));
         for &(index, is_ours) in reads {
-            let state = LockState::Held {
-                by: SessionId::new(if is_ours { "a" } else { "b" }),
-                value: String::new(),
-                index,
-                is_marked: true,
-                is_leaving: false,
-                list: None,
-            };
-            let read = Answer::Lock(LockRead {
-                index,
-                created: 1,
-                state,
-            });
-            snapshot.record_response(&Ok(read), &mut EventSummary::default());
-            snapshot.update_term();
+            read_lock(&mut snapshot, index, is_ours);
         }
         snapshot.term
     }
@@ -257,6 +267,17 @@ mod tests {
     #[test]
     fn leader_has_term_after_restore_has_lowered_index_of_lock() {
         assert_eq!(term_after(1000, &[(3, false), (4, true)]), Some(4));
+    }
+
+    #[test]
+    fn standby_has_term_after_restore_has_given_lock_back_to_its_session() {
+        let mut snapshot = crate::status::tests::leading_snapshot();
+        (snapshot.role, snapshot.term) = (Role::Standby, None);
+        read_lock(&mut snapshot, 900, false);
+        read_lock(&mut snapshot, 100, true);
+        snapshot.role = Role::Leader;
+        read_lock(&mut snapshot, 104, true);
+        assert_eq!(snapshot.term, Some(104));
     }
 
     #[test]
