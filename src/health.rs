@@ -32,7 +32,6 @@ use std::future;
 use std::sync::Arc;
 
 use tokio::sync::watch;
-use vip_core::election::cause::Cause;
 use vip_core::election::health::Health;
 use vip_store::any::{Any, AnyConnection};
 use vip_store::consul::Client;
@@ -236,16 +235,8 @@ async fn publish_sums(
             healths.publish(configured.groups.iter().map(|group| {
                 let id = group.check_id.as_deref();
                 let check = id.map(|id| poll::counted(polled.get(id), only_warns));
-                let of_host = [
-                    probes.health(&group.group),
-                    catalog.maintenance(id),
-                    drain.clone(),
-                ];
-                let mut health = evaluate::sum(of_host.into_iter().chain(check));
-                // A paused leader ignores a failing check, but must still obey the drain.
-                if let (Health::Bad(why), Health::Drained) = (&health, &*drain) {
-                    health = Health::Bad(why.clone().with(Cause::HostDrained));
-                }
+                let of_host = [probes.health(&group.group), catalog.maintenance(id)];
+                let health = evaluate::with_drain(of_host.into_iter().chain(check), &drain);
                 (group.group.as_str(), health)
             }))
         };

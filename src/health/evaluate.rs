@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use vip_core::election::cause::Cause;
 use vip_core::election::check::Seen;
 use vip_core::election::health::Health;
 use vip_store::admin::{Check, CheckState};
@@ -193,6 +194,17 @@ pub(super) fn sum(parts: impl IntoIterator<Item = Health>) -> Health {
         }
     }
     sum
+}
+
+/// Combines the results of a group's checks with this host's drain in all groups.
+///
+/// Neither hides the other. A paused leader ignores a failing check but must obey the drain, and a
+/// drained leader whose check fails must not cancel its handover.
+pub(super) fn with_drain(checks: impl IntoIterator<Item = Health>, drain: &Health) -> Health {
+    match (sum(checks), drain) {
+        (Health::Bad(why), Health::Drained) => Health::Bad(why.with(Cause::HostDrained)),
+        (checks, _) => sum([checks, drain.clone()]),
+    }
 }
 
 /// Derives this host's health from its node's Consul checks.
@@ -515,6 +527,16 @@ mod tests {
         ));
         assert_eq!(catalog.maintenance(Some("web-http")), Health::Good);
         assert_eq!(catalog.maintenance(None), Health::Good);
+    }
+
+    #[test]
+    fn drain_of_all_groups_and_failing_check_are_both_reported() {
+        let health = with_drain([Health::Good, critical("db", "down")], &Health::Drained);
+        assert!(matches!(health, Health::Bad(why) if why.causes.contains(&Cause::HostDrained)));
+        assert_eq!(
+            with_drain([Health::Good], &Health::Drained),
+            Health::Drained
+        );
     }
 
     #[test]
