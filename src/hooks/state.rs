@@ -152,7 +152,12 @@ impl Follower {
             // A leader stays leader if its VIP goes missing, because the daemon adds it again at
             // once.
             let led = led.is_some_and(|state| state.term == term);
-            let new = !led && term.is_some() && held != Some(false);
+            // An unhealthy host that has restarted leads only until it has read that the group is
+            // not paused.
+            let is_leaving = matches!(status.health, Health::Bad(_))
+                && !status.drained
+                && status.pause.is_none();
+            let new = !led && term.is_some() && held != Some(false) && !is_leaving;
             let reason = HOLDS_LOCK.to_owned();
             return new.then(|| (HookKind::Leader, reason, Some(own.to_owned())));
         }

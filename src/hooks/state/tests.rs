@@ -4,7 +4,7 @@ use std::time::Duration;
 use vip_core::election::call::FailureKind;
 use vip_core::election::lease::{Lease, LeaseParams};
 use vip_core::election::session::SessionId;
-use vip_core::election::status::{Holder, Occupant, StepDownReason, StoreProblem};
+use vip_core::election::status::{Holder, Occupant, PauseStatus, StepDownReason, StoreProblem};
 use vip_core::election::target::Blocker;
 use vip_core::election::time::Timestamp;
 use vip_core::vip::announce::Announcing;
@@ -85,6 +85,22 @@ fn leader_hook_waits_until_term_is_known_and_vip_is_added() {
     let again = "leader term=9 leader=web1: this host holds the lock";
     assert_eq!(after(&mut follower, Some(9), Some(true)), again);
     assert_eq!(after(&mut Follower::default(), Some(7), None), leads);
+}
+
+#[test]
+fn unhealthy_leader_runs_no_leader_hook_unless_group_is_paused() {
+    let mut status = leading();
+    status.health = Health::Bad("down".into());
+    let mut follower = Follower::default();
+    assert_eq!(follower.take(OWN, &status, Some(7), Some(true)), None);
+    status.pause = Some(PauseStatus {
+        index: 3,
+        reserved_for: Some(OWN.into()),
+        bars_this_host: false,
+        excuses_health: true,
+    });
+    let state = follower.take(OWN, &status, Some(7), Some(true));
+    assert_eq!(state.map(|state| state.role), Some(HookKind::Leader));
 }
 
 #[test]
