@@ -136,7 +136,7 @@ pub(super) struct Arguments {
     scenes: Vec<Scene>,
     /// Compare a cluster from `vip-elector init` with keepalived instead, under the faults in
     /// --rows. etcd's data is in --out, which should be on a real disk
-    #[arg(long, conflicts_with_all = ["slow_runs", "store", "faults", "peers", "weight", "pauses", "clients", "ipv6", "shared", "commands", "patroni", "light", "within", "with"])]
+    #[arg(long, conflicts_with_all = ["slow_runs", "store", "faults", "peers", "weight", "pauses", "clients", "ipv6", "shared", "commands", "patroni", "light", "within"])]
     init: bool,
     /// Which faults to inject with --init [default: all]
     #[arg(
@@ -167,7 +167,7 @@ pub(super) struct Arguments {
     /// Run this executable instead of building the daemon in release mode
     #[arg(long, value_name = "PATH")]
     daemon: Option<PathBuf>,
-    /// Also measure this vip-elector of another version, as the stack `other` or `other-tuned`, or with the numbers of --groups
+    /// Also measure this vip-elector of another version, as the stack `other` or `other-tuned`, or with --init or the numbers of --groups
     #[arg(long, value_name = "PROGRAM")]
     with: Option<PathBuf>,
 }
@@ -205,6 +205,8 @@ How fast a thousand connections follow a planned move (5 minutes):
   cargo lab bench --patroni
 A cluster from `vip-elector init`, compared with keepalived (25 minutes):
   cargo lab bench --init --runs 10
+One of its faults, also with another version (3 minutes):
+  cargo lab bench --init --rows switch-reboots --runs 3 --sites 1 --stacks ours,keepalived --with /usr/bin/vip-elector
 Four groups in one file, compared with one group; and while idle, also with four daemons (3 minutes):
   cargo lab bench --init --groups 4 --runs 3
   cargo lab bench --init --groups 4 --rest 2

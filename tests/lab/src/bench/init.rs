@@ -39,7 +39,7 @@ const STAGGER: Duration = Duration::from_secs(2);
 const NOTES: &str = "\
 Two holders: how long two running hosts had the VIP in the worst run, even if clients reached only one. If the leader pauses: how long both answered.
 etcd: the peak of resident memory, of the largest member.
-vip-elector uses the timing that `init` writes; vip-elector-unset sets no lock-delay. keepalived advertises every second, keepalived-fast every 100 ms, keepalived-fastest every 10 ms.";
+vip-elector uses the timing that `init` writes; vip-elector-unset sets no lock-delay; other is the program of --with. keepalived advertises every second, keepalived-fast every 100 ms, keepalived-fastest every 10 ms.";
 
 /// Runs the fault scenarios, or the idle test with `--rest`. Returns `true` if all measurements
 /// succeeded and vip-elector passed.
@@ -120,7 +120,7 @@ fn groups(arguments: &Arguments) -> anyhow::Result<Vec<Groups>> {
 }
 
 /// Returns the programs that were `named`. The default is vip-elector alone if `groups` are
-/// compared, and else all that are installed.
+/// compared, and else all that are installed. The program of `--with` is always included.
 fn contenders(
     named: &[Stack],
     groups: &[Groups],
@@ -136,8 +136,10 @@ fn contenders(
         }
         (named, _) => named,
     };
+    let adds_other = programs.other.is_some() && !stacks.contains(&Stack::Other);
     let each = stacks
         .iter()
+        .chain(adds_other.then_some(&Stack::Other))
         .map(|stack| Contender::of(*stack, groups, programs));
     Ok(Vec::from_iter(
         each.collect::<anyhow::Result<Vec<_>>>()?

@@ -123,7 +123,7 @@ impl Host {
     /// Gives the machine its carrier, and starts its programs as their units do.
     pub(crate) fn boot(&mut self, software: &Software, logs: &Path) -> anyhow::Result<()> {
         fs::create_dir_all(self.runtime())?;
-        self.cables.iter().try_for_each(|cable| cable.port.up())?;
+        self.replug()?;
         if let Software::Ours { daemon, etcd } = software {
             let mut etcd = self.favoured(etcd);
             self.add_etcd_variables(&mut etcd);
@@ -228,6 +228,11 @@ impl Host {
             cable.port.down()?;
         }
         Ok(())
+    }
+
+    /// Gives the carrier back to all of the machine's interfaces.
+    pub(crate) fn replug(&self) -> anyhow::Result<()> {
+        Ok(self.cables.iter().try_for_each(|cable| cable.port.up())?)
     }
 
     /// Simulates a power failure. The cables are unplugged first, so that peers see no connection

@@ -3,7 +3,7 @@
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 
-use anyhow::bail;
+use anyhow::{Context, bail};
 use vip_lab::cluster::VIP;
 use vip_lab::observer::Greeter;
 use vip_lab::parts;
@@ -21,60 +21,72 @@ pub(super) const PRINTER: u8 = 101;
 
 /// A program that is measured.
 pub(super) enum Contender {
-    Ours(Software, LockDelay, Groups),
+    Ours(Software, Variant, Groups),
     Keepalived(PathBuf, Adverts),
 }
 
+/// Which vip-elector runs, and with which timing.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum LockDelay {
-    OfNewSite,
+pub(super) enum Variant {
+    /// The timing is the one that `init` writes.
+    NewSite,
     /// No `lock-delay` is configured, as in a cluster set up by version 0.5.
-    Unset,
+    NoLockDelay,
+    /// The program of `--with` runs, with the timing that its own `init` writes.
+    OtherVersion,
 }
 
 impl Contender {
     /// Returns the variants of `stack`. vip-elector gets one for each of `groups`, or one for each
-    /// lock-delay if `groups` is empty.
+    /// lock-delay if `groups` is empty. The program of `--with` runs with one lock-delay only.
     pub(super) fn of(
         stack: Stack,
         groups: &[Groups],
         programs: &Programs,
     ) -> anyhow::Result<Vec<Self>> {
         let keepalived = || programs.keepalived.clone().map_err(anyhow::Error::msg);
+        let arrangements = if groups.is_empty() {
+            &[Groups::ONE]
+        } else {
+            groups
+        };
+        let ours = |daemon: &PathBuf, variant| -> anyhow::Result<Vec<Self>> {
+            let software = Software::Ours {
+                daemon: daemon.clone(),
+                etcd: parts::etcd()?,
+            };
+            let contender = |groups: &Groups| Self::Ours(software.clone(), variant, *groups);
+            Ok(arrangements.iter().map(contender).collect())
+        };
         Ok(match stack {
             Stack::Ours | Stack::OursEtcd => {
-                let software = Software::Ours {
-                    daemon: programs.daemon.clone(),
-                    etcd: parts::etcd()?,
-                };
-                let ours = |delay, groups| Self::Ours(software.clone(), delay, groups);
-                match groups {
-                    [] => [LockDelay::OfNewSite, LockDelay::Unset]
-                        .map(|delay| ours(delay, Groups::ONE))
-                        .into(),
-                    _ => groups
-                        .iter()
-                        .map(|groups| ours(LockDelay::OfNewSite, *groups))
-                        .collect(),
+                let mut all = ours(&programs.daemon, Variant::NewSite)?;
+                if groups.is_empty() {
+                    all.extend(ours(&programs.daemon, Variant::NoLockDelay)?);
                 }
+                all
+            }
+            Stack::Other => {
+                let other = programs.other.as_ref();
+                ours(
+                    other.context("the stack `other` needs --with")?,
+                    Variant::OtherVersion,
+                )?
             }
             Stack::Keepalived => vec![Self::Keepalived(keepalived()?, Adverts::Default)],
             Stack::KeepalivedFast => vec![Self::Keepalived(keepalived()?, Adverts::Fast)],
             Stack::KeepalivedFastest => vec![Self::Keepalived(keepalived()?, Adverts::Fastest)],
-            Stack::OursTuned
-            | Stack::OursFastest
-            | Stack::Other
-            | Stack::OtherTuned
-            | Stack::VipManager => {
-                bail!("with --init, choose --stacks from ours and the keepalived stacks")
+            Stack::OursTuned | Stack::OursFastest | Stack::OtherTuned | Stack::VipManager => {
+                bail!("with --init, choose --stacks from ours, other and the keepalived stacks")
             }
         })
     }
 
     pub(super) fn name(&self) -> String {
         let program = match self {
-            Self::Ours(_, LockDelay::OfNewSite, _) => "vip-elector",
-            Self::Ours(_, LockDelay::Unset, _) => "vip-elector-unset",
+            Self::Ours(_, Variant::NewSite, _) => "vip-elector",
+            Self::Ours(_, Variant::NoLockDelay, _) => "vip-elector-unset",
+            Self::Ours(_, Variant::OtherVersion, _) => "other",
             Self::Keepalived(_, Adverts::Default) => "keepalived",
             Self::Keepalived(_, Adverts::Fast) => "keepalived-fast",
             Self::Keepalived(_, Adverts::Fastest) => "keepalived-fastest",
@@ -123,7 +135,7 @@ impl Contender {
         let edit = |hosts: &mut [Host]| {
             for host in hosts
                 .iter()
-                .filter(|_| matches!(self, Self::Ours(_, LockDelay::Unset, _)))
+                .filter(|_| matches!(self, Self::Ours(_, Variant::NoLockDelay, _)))
             {
                 host.unconfigure(&["lock-delay", "peer-interval", "liveness-ttl"])?;
             }

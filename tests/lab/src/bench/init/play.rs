@@ -34,6 +34,10 @@ const RESTART_GAP: Duration = Duration::from_millis(300);
 const WITNESS_OFF: Duration = Duration::from_secs(8);
 /// How long a machine is off when it reboots.
 const REBOOT_TIME: Duration = Duration::from_secs(10);
+/// How long no machine has a carrier when the switch reboots.
+const SWITCH_OFF: Duration = Duration::from_secs(8);
+/// How much later than the other ports the standby's port returns after the switch's reboot.
+const LAST_PORT_LAG: Duration = Duration::from_secs(10);
 /// The longest pause of the leader that the settings of `vip-elector init` tolerate without a
 /// failover.
 const STALL: Duration = Duration::from_millis(1500);
@@ -107,6 +111,7 @@ impl Play {
             Row::DeadPort => self.site.hosts[leader].isolate_port()?,
             Row::DeafLeader => drop_incoming(&self.site.hosts[leader].namespace, "")?,
             Row::Printer => start = self.cut_power_beside_printer()?,
+            Row::SwitchReboots => start = self.reboot_switch(leader)?,
             Row::Prefer => self.fail_checks()?,
             Row::RebootWithoutWitness => {
                 self.lose_witness()?;
@@ -215,6 +220,24 @@ impl Play {
         (0..machines).try_for_each(|host| self.power_off(host))?;
         let back = Instant::now();
         (0..machines).try_for_each(|host| self.power_on(host))?;
+        Ok(back)
+    }
+
+    /// Takes the carrier from all machines, and gives it back to the standby last. Returns when the
+    /// `leader` and the witness, which form etcd's quorum, got theirs back.
+    fn reboot_switch(&self, leader: usize) -> anyhow::Result<Instant> {
+        let hosts = &self.site.hosts;
+        let (leader, standby, witness) = (&hosts[leader], &hosts[1 - leader], hosts.get(WITNESS));
+        for host in [leader, standby].into_iter().chain(witness) {
+            host.unplug()?;
+        }
+        sleep(SWITCH_OFF);
+        for host in witness.into_iter().chain([leader]) {
+            host.replug()?;
+        }
+        let back = Instant::now();
+        sleep(LAST_PORT_LAG);
+        standby.replug()?;
         Ok(back)
     }
 

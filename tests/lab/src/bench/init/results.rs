@@ -23,6 +23,7 @@ const HEADINGS: [&str; 10] = [
 
 pub(super) const NOTES: &str = "\
 Three numbers are the minimum, median and maximum. Without service: the sum of all times without an answer.
+In printer it is counted from the return of the power, and in switch-reboots from the return of the leader's and the witness's ports.
 No failover: the runs without service after 20 s. Broken: of 9 long connections. Errors: further runs, which could not be measured.
 With several groups, one host leads them all, and each figure is that of the worst group. Only the first group has long connections.";
 

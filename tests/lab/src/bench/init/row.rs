@@ -41,6 +41,8 @@ pub(in crate::bench) enum Row {
     AllPause,
     /// The daemon of a preempting host stalls for 1.5 s, four times
     PreferredStalls,
+    /// The switch reboots for 8 s, and the standby's port returns 10 s after the others
+    SwitchReboots,
 }
 
 impl Row {
@@ -57,9 +59,10 @@ impl Row {
     /// Returns the role of the machine that must host etcd's Raft leader before the fault.
     pub(super) fn raft_leader(self) -> Role {
         match self {
-            Self::BothLeadersDie | Self::RebootWithoutWitness | Self::CrashWithoutWitness => {
-                Role::Leader
-            }
+            Self::BothLeadersDie
+            | Self::RebootWithoutWitness
+            | Self::CrashWithoutWitness
+            | Self::SwitchReboots => Role::Leader,
             Self::StandbyDies => Role::Standby,
             Self::LeaderDies
             | Self::WitnessDies
