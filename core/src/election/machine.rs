@@ -320,6 +320,8 @@ impl Machine {
             deadlines.extend(self.core.beat_deadline());
         }
         deadlines.extend(self.new_address_deadline());
+        let answer_due_at = self.core.roll_call.deadline();
+        deadlines.extend(answer_due_at.map(|at| (at, DeadlineReason::Retry)));
         deadlines.extend(self.core.hooks.deadline(&self.core.vip));
         if self.takes_part() {
             self.member
@@ -451,7 +453,7 @@ impl Machine {
             let sent_at = Timestamp::from_sequence(answer.vouch_request);
             if sent_at <= now {
                 let support = &mut self.core.voter_support;
-                support.vouched(sent_at, &answer.by, answer.voter);
+                support.vouched(now, sent_at, &answer.by, answer.voter);
                 is_answered = true;
             }
         }
@@ -470,6 +472,7 @@ impl Machine {
         self.now = now;
         self.core.departure.reconsider(has_permit);
         self.core.flaps.update(now);
+        self.core.update_roll_call(now);
         self.core.update_skipped_wait(now);
         self.core.update_new_addresses(now);
         self.core.reachability.forget_old_answers(now);

@@ -85,6 +85,9 @@ pub struct Pacing {
     /// When a leader picks its successor, it skips voters that have stopped replying to its
     /// heartbeats. This is the minimum time without a reply after which a voter is skipped.
     pub min_voter_silence: Duration,
+    /// Whether a leader that wants to step down first asks its possible successors whether they are
+    /// there. A process with many groups passes a query to only some of them, and may not answer.
+    pub calls_roll: bool,
 
     /// Whether the leader may use the short lease that a fast takeover needs. Every heartbeat reply
     /// must extend such a lease, so this is false if the process has too many groups to handle each
@@ -133,6 +136,7 @@ impl Pacing {
         vouches: true,
         voter_time_factor: 1,
         min_voter_silence: Duration::ZERO,
+        calls_roll: true,
         allows_short_lease: true,
         loop_interval: Duration::from_secs(1),
         datagram_status_delay: Duration::from_millis(250),
@@ -169,6 +173,7 @@ impl Pacing {
         own_beat_interval: Some(Duration::from_millis(800)),
         voter_time_factor: 4,
         min_voter_silence: Duration::from_secs(1),
+        calls_roll: false,
         allows_short_lease: false,
         loop_interval: Duration::from_secs(5),
         vouched_status_delay: Duration::from_millis(250),

@@ -24,6 +24,7 @@ use self::voters::SessionlessLeader;
 use super::Params;
 use super::heartbeats::connectivity::Connectivity;
 use super::heartbeats::listener::LeaderListener;
+use super::heartbeats::roll_call::RollCall;
 use super::heartbeats::sender::HeartbeatSender;
 use super::host::departure::Departure;
 use super::host::flap_damping::FlapDamping;
@@ -93,6 +94,7 @@ pub(crate) struct MachineContext {
     pub(super) heartbeats: HeartbeatSender,
     pub(super) listener: LeaderListener,
     pub(super) connectivity: Connectivity,
+    pub(super) roll_call: RollCall,
 
     // The VIP probes
     pub(super) first_leader: FirstLeader,
@@ -135,6 +137,7 @@ impl MachineContext {
             heartbeats: HeartbeatSender::new(now),
             listener: LeaderListener::default(),
             connectivity: Connectivity::new(now),
+            roll_call: RollCall::default(),
             first_leader: FirstLeader::default(),
             old_holder: OldHolder::default(),
             new_addresses: NewAddressWait::new(params.options.new_address_check),

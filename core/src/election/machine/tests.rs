@@ -31,6 +31,7 @@ mod reachability;
 mod removed;
 mod restored;
 mod rights;
+mod roll_call;
 mod selector;
 mod slow;
 mod step_down;

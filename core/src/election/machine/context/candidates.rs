@@ -1,12 +1,15 @@
 //! Pure: rules that choose the next leader among the candidates.
 
 use alloc::string::String;
+use alloc::vec::Vec;
 use core::cmp::Reverse;
 
 use super::MachineContext;
 use crate::election::call::Successor;
 use crate::election::candidate::{Candidate, rank};
 use crate::election::machine::GiveUp;
+use crate::election::machine::heartbeats::roll_call::Question;
+use crate::election::peer::{Datagram, Message};
 use crate::election::session::SessionId;
 use crate::election::time::Timestamp;
 
@@ -61,6 +64,43 @@ impl MachineContext {
                 &candidate.value,
             )
         })
+    }
+
+    /// Asks the candidates that could get the lock from the session `own` whether they are there.
+    ///
+    /// A candidate that could not answer is not asked, and so gets the lock without an answer:
+    ///
+    /// - It does not reply to heartbeats, because they or its replies are off or blocked.
+    /// - This host's candidate entry is gone, and with it the secret for signing the answer.
+    pub(crate) fn call_roll(&mut self, now: Timestamp, own: &SessionId) {
+        let can_ask = self.params.pacing.calls_roll && self.group.by_session(own).is_some();
+        let Some(interval) = self.params.options.peer_interval.filter(|_| can_ask) else {
+            return;
+        };
+        let question = |candidate: &Candidate| {
+            let replied_at = self.voter_support.last_answer_of(&candidate.value)?;
+            let round_trip = self.voter_support.round_trip_to(&candidate.value);
+            let question = Question {
+                session: candidate.session.clone(),
+                value: candidate.value.clone(),
+                asked_at: now,
+                due_at: Some(now + interval + round_trip.min(self.params.voter_timeout()) * 2),
+                expires_at: replied_at + self.params.lease_params.ttl(),
+            };
+            let replies = Some(replied_at) >= self.group.since_of(&candidate.session)
+                && now < question.expires_at;
+            replies.then_some((candidate.contact?, question))
+        };
+        for (contact, question) in Vec::from_iter(self.eligible(own, None).filter_map(question)) {
+            self.outbox
+                .send(contact, Datagram::new(now, own, own, Message::LeaderQuery));
+            self.roll_call.ask(question);
+        }
+    }
+
+    pub(crate) fn update_roll_call(&mut self, now: Timestamp) {
+        self.roll_call
+            .update(now, |value| self.voter_support.last_answer_of(value));
     }
 
     /// Returns whether another candidate should lead instead of this host, because this host's VIPs

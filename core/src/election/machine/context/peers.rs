@@ -259,6 +259,10 @@ impl MachineContext {
                     self.outbox.send(contact, reply);
                 }
             }
+            Message::LeaderHeard { query, .. } if is_about_us => {
+                let sent_at = Timestamp::from_sequence(query);
+                self.roll_call.record_answer(&received.from, sent_at);
+            }
             Message::LeaderHeard { query, ago } => {
                 if let Some(monitor) = self.listener.monitor_of(&received.leader) {
                     monitor.answered(now, query, ago, interval);

@@ -70,15 +70,16 @@ impl MachineContext {
         self.voter_support.tenure_params(self.params.lease_params)
     }
 
-    /// Returns whether this candidate has replied to heartbeats and then stopped, and so is
-    /// probably dead.
+    /// Returns whether this candidate has replied to heartbeats and then stopped, or has missed a
+    /// roll call, and so is probably dead.
     pub(crate) fn has_stopped_replying(&self, candidate: &Candidate) -> bool {
-        self.voter_support.has_stopped_replying(
-            candidate,
-            &self.group,
-            &self.params,
-            self.should_step_down(),
-        )
+        self.roll_call.misses(&candidate.session)
+            || self.voter_support.has_stopped_replying(
+                candidate,
+                &self.group,
+                &self.params,
+                self.should_step_down(),
+            )
     }
 
     /// Extends this host's lease as leader, using its peers' newest promises not to take the lock.

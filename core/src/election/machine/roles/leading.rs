@@ -62,6 +62,8 @@ pub(crate) struct Leading {
     /// The index of the last rejected switchover request, and the progress of deleting it from the
     /// store (`None` once the store has responded).
     dropping: Option<(u64, Option<Attempt>)>,
+    /// Whether this leader has asked its possible successors about the current step-down.
+    has_called_roll: bool,
     pub(crate) moves: PlannedMoves,
 }
 
@@ -78,6 +80,7 @@ impl Leading {
             again: false,
             restore: None,
             dropping: None,
+            has_called_roll: false,
             moves: PlannedMoves::default(),
         }
     }

@@ -100,6 +100,8 @@ enum Step {
     Spend(OpId),
     /// Waiting until vip-manager has removed the VIP.
     Vacate(Vacating),
+    /// Waiting for the best candidate to answer the roll call.
+    RollCall,
     /// Waiting for the store.
     Store(Request, Attempt),
     /// Waiting for the successor to acknowledge the handover.
@@ -185,7 +187,7 @@ impl Resigning {
             Step::AddressOff(since) => {
                 removal_deadline(core, *since).map(|at| (at, DeadlineReason::Retry))
             }
-            Step::Spend(_) | Step::Stuck => None,
+            Step::Spend(_) | Step::RollCall | Step::Stuck => None,
             Step::Vacate(vacating) => vacating.deadline(),
             Step::Acknowledgement(notice) => Some((notice.due, DeadlineReason::Retry)),
             Step::Store(_, attempt) => attempt.deadline(DeadlineReason::Retry),
@@ -213,7 +215,7 @@ impl Resigning {
     /// Returns whether the session still holds the lock, as far as this host knows.
     fn holds_the_lock(&self) -> bool {
         match &self.step {
-            Step::AddressOff(_) | Step::Spend(_) | Step::Vacate(_) => true,
+            Step::AddressOff(_) | Step::Spend(_) | Step::Vacate(_) | Step::RollCall => true,
             Step::Store(request, _) => matches!(
                 request,
                 Request::HandOver(_) | Request::Retract(_) | Request::Release
@@ -275,6 +277,9 @@ impl Resigning {
             self.is_address_stuck = true;
             self.step = Step::send(Request::Destroy, now);
         }
+        if let Step::RollCall = self.step {
+            self.step = self.give_away(core, now);
+        }
         if matches!(self.step, Step::Stuck) && (core.vip.is_off() || core.departure.is_stopping()) {
             return Some(State::Joining(Joining::new(core, now)));
         }
@@ -311,7 +316,8 @@ impl Resigning {
 
     /// Chooses how to give up the lock:
     ///
-    /// - Normally, it is handed to the successor in one transaction.
+    /// - Normally, it is handed to the successor in one transaction, once that host has answered
+    ///   the roll call.
     /// - If there is no suitable successor, it is released.
     /// - In a pause, it is handed over only for a switchover or a drain. Otherwise it is released,
     ///   or abandoned if that is the only way to leave this host's name in the store.
@@ -344,6 +350,7 @@ impl Resigning {
         let successor =
             (core.has_candidates() && may_hand_over).then(|| core.successor(&self.session, to));
         match successor.flatten() {
+            Some(successor) if core.roll_call.awaits(&successor.session) => Step::RollCall,
             Some(successor) => Step::send(Request::HandOver(successor), now),
             None => Step::send(Request::Release, now),
         }

@@ -523,8 +523,8 @@ mod tests {
         );
         support.meet_voters(at(0), &group_of(vec![voter(2), voter(3)]), &params);
         support.observe(at(0), 7, None);
-        support.vouched(at(10), &contact(2).secret, VoterKind::Prompt);
-        support.vouched(at(20), &contact(3).secret, VoterKind::Prompt);
+        support.vouched(at(10), at(10), &contact(2).secret, VoterKind::Prompt);
+        support.vouched(at(20), at(20), &contact(3).secret, VoterKind::Prompt);
         let rng = &mut fastrand::Rng::with_seed(1);
         support.write_list(at(30), &own, &params, &basis, rng, &mut outbox);
         assert_eq!(

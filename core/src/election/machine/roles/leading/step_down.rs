@@ -17,8 +17,9 @@ impl Leading {
     /// Returns why this leader steps down now, and to whom it hands over.
     ///
     /// Returns `None` if the leader has no reason to step down, or is waiting for a handover
-    /// permit. Also returns `None` for a planned move that must first wait for vip-manager to
-    /// remove the VIP, or for any step-down that must first wait for a hook, and starts that wait.
+    /// permit or for its successor's answer. Also returns `None` for a planned move that must first
+    /// wait for vip-manager to remove the VIP, or for any step-down that must first wait for a
+    /// hook, and starts that wait.
     pub(crate) fn resigns_now(
         &mut self,
         core: &mut MachineContext,
@@ -50,12 +51,26 @@ impl Leading {
                 }
             };
         }
-        let step_down = step_down?;
-        let is_planned = core.is_planned(&step_down.reason);
         // After a cancelled handover, a drained leader pauses before it tries again. Skip that
         // pause for a new switchover request, because an operator is waiting for the outcome.
         let is_paused = self.moves.is_drain_paused() && self.new_request(core).is_none();
-        if is_planned && (self.is_busy(core) || is_paused) {
+        let is_planned = step_down
+            .as_ref()
+            .is_some_and(|due| core.is_planned(&due.reason));
+        let must_wait = is_planned && (self.is_busy(core) || is_paused);
+        let Some(step_down) = step_down.filter(|_| !must_wait) else {
+            // A late answer brings back the step-down that its absence has suspended.
+            self.has_called_roll &= !core.roll_call.is_complete();
+            return None;
+        };
+        if !core::mem::replace(&mut self.has_called_roll, true) {
+            core.call_roll(now, own);
+        }
+        // A move to a certain host is optional, so the leader keeps the VIP until that host has
+        // answered. In any other step-down, the leader removes the VIP while it waits.
+        let to = step_down.plan.to.as_deref();
+        let successor = to.and_then(|to| core.successor(own, Some(to)));
+        if successor.is_some_and(|successor| core.roll_call.awaits(&successor.session)) {
             return None;
         }
         core.departure

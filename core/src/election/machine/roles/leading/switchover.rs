@@ -6,7 +6,7 @@ use alloc::format;
 use core::time::Duration;
 
 use super::{Leading, MAX_VIEW_AGE};
-use crate::election::candidate::{Demotion, Request};
+use crate::election::candidate::{Candidate, Demotion, Request};
 use crate::election::machine::MachineContext;
 use crate::election::machine::attempt::Attempt;
 use crate::election::session::SessionId;
@@ -48,10 +48,13 @@ impl Leading {
             return None;
         }
         let old = request.index <= taken_at;
-        // Keep a request whose target has stopped replying to heartbeats. The target will soon
-        // either reply again or lose its candidate entry.
+        // Keep a request whose target has yet to answer, or has stopped replying to heartbeats. The
+        // target will soon either reply or lose its candidate entry.
         let mut named = core.eligible(own, request.to.as_deref());
-        if !old && named.any(|candidate| core.has_stopped_replying(candidate)) {
+        let is_silent = |candidate: &Candidate| {
+            core.roll_call.awaits(&candidate.session) || core.has_stopped_replying(candidate)
+        };
+        if !old && named.any(is_silent) {
             return None;
         }
         let at = self.tenure.since() + if old { MAX_VIEW_AGE } else { Duration::ZERO };

@@ -29,6 +29,8 @@ pub(super) struct KnownHost {
     pub(super) is_ready: bool,
     /// The send time of the newest heartbeat to which this host has replied.
     pub(super) answered: Option<Timestamp>,
+    /// How long that reply took.
+    round_trip: Duration,
     /// When this host's entry was first read from the store.
     met_at: Option<Timestamp>,
     /// How reliably the peer answers heartbeats, as stated in its last reply. Until its first
@@ -57,6 +59,7 @@ impl KnownHost {
             contact,
             is_ready,
             answered: None,
+            round_trip: Duration::ZERO,
             met_at: None,
             voter: VoterKind::Sparse,
         })
@@ -104,6 +107,15 @@ impl VoterSupport {
             .map(|(requested_at, last)| requested_at.since(last));
         last >= group.since_of(&candidate.session)
             && silence.is_some_and(|silence| missed < silence && silence < PRESUMED_DEAD_FOR)
+    }
+
+    /// Returns how long the host named `value` took for its last reply to a heartbeat.
+    pub(crate) fn round_trip_to(&self, value: &str) -> Duration {
+        let named = self.known.iter().filter(|known| known.host.value == value);
+        named
+            .map(|known| known.round_trip)
+            .max()
+            .unwrap_or_default()
     }
 
     /// Returns the names of the candidates and witnesses that have answered no heartbeat for
@@ -159,7 +171,8 @@ impl VoterSupport {
             match same.or_else(changed).and_then(|at| entered.get_mut(at)) {
                 Some(new) if !keeps_rule && new.host != old.host => *new = old,
                 Some(new) => {
-                    (new.answered, new.met_at, new.voter) = (old.answered, old.met_at, old.voter)
+                    (new.answered, new.met_at, new.voter) = (old.answered, old.met_at, old.voter);
+                    new.round_trip = old.round_trip;
                 }
                 None if listed || answers => entered.push(KnownHost {
                     is_ready: false,
@@ -183,10 +196,18 @@ impl VoterSupport {
     ///
     /// `by` is the peer's secret, which identifies it. All known hosts with that secret are
     /// updated, because a renamed host may be known under both names for a while.
-    pub(crate) fn vouched(&mut self, requested_at: Timestamp, by: &Secret, voter: VoterKind) {
+    pub(crate) fn vouched(
+        &mut self,
+        now: Timestamp,
+        requested_at: Timestamp,
+        by: &Secret,
+        voter: VoterKind,
+    ) {
         let known = self.known.iter_mut();
         for known in known.filter(|known| known.contact.secret == *by) {
-            known.answered = known.answered.max(Some(requested_at));
+            if known.answered < Some(requested_at) {
+                (known.answered, known.round_trip) = (Some(requested_at), now.since(requested_at));
+            }
             known.voter = voter;
         }
     }
