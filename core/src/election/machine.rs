@@ -148,6 +148,7 @@ impl Machine {
         self.core.notes.begin_step();
         self.core.vip.set_left_behind(false);
         let has_permit = matches!(event, Event::Permit);
+        let was_deaf = self.core.is_deaf(now);
         match event {
             Event::DeadlineReached | Event::Permit => {}
             Event::Completed { op, result } => self.completed(now, op, result),
@@ -234,6 +235,9 @@ impl Machine {
                 self.core.departure.stop();
                 leave_members(&mut self.core, now);
             }
+        }
+        if was_deaf && !self.core.is_deaf(now) {
+            self.member.beat_now(&mut self.core, now);
         }
         self.settle(now, has_permit);
 

@@ -90,7 +90,8 @@ pub enum Message {
         vouch_request: u64,
     },
     /// The sender no longer receives the leader's heartbeats, and asks whether the receiver does.
-    /// A leader sends this about itself, to find out whether a possible successor is there.
+    /// A leader sends this about itself, to find out whether a possible successor is there, or
+    /// whether it can still receive.
     LeaderQuery,
     /// The reply to `LeaderQuery`: the sender has received a heartbeat from the leader.
     LeaderHeard {

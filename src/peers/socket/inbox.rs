@@ -131,7 +131,7 @@ impl Inbox {
         let known = queries
             .iter()
             .rev()
-            .find(|one| one.route == route && now.since(one.at) < interval);
+            .find(|one| one.route == route && now.since(one.at) < interval / 2);
         match known {
             Some(known) => {
                 if let Some(received) = &known.answer

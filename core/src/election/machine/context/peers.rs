@@ -7,7 +7,7 @@ use core::time::Duration;
 
 use super::MachineContext;
 
-use crate::election::candidate::Contact;
+use crate::election::candidate::{Candidate, Contact};
 use crate::election::machine::heartbeats::connectivity::CUT_OFF_INTERVAL;
 
 use crate::election::machine::heartbeats::monitor::{HeartbeatMonitor, Verdict};
@@ -31,6 +31,10 @@ impl MachineContext {
             .options
             .peer_interval
             .unwrap_or(CUT_OFF_INTERVAL);
+        if self.is_deaf(now) {
+            self.send_to_all(now, own, own, Message::LeaderQuery);
+            return interval;
+        }
         let (heartbeat_timeout, vouch_request_id) =
             (self.tenure_params().heartbeat_timeout(interval), 0);
         self.send_to_all(
@@ -84,12 +88,15 @@ impl MachineContext {
 
     /// Sends a heartbeat to all other hosts if one is due. A leader does so even if it has lost the
     /// permission to read the candidate entries, because the standbys would end the session of a
-    /// leader whose heartbeats stop.
+    /// leader whose heartbeats stop. A deaf leader sends a query instead.
     pub(crate) fn beat(&mut self, now: Timestamp, own: &SessionId) {
         self.listener.stop();
         let Some(interval) = self.heartbeats.poll(now, own, &self.params) else {
             return;
         };
+        if self.is_deaf(now) {
+            return self.send_to_all(now, own, own, Message::LeaderQuery);
+        }
         let heartbeat_timeout = self.tenure_params().heartbeat_timeout(interval);
         let vouch_request_id = self.params.options.machine.map_or(0, |_| now.sequence());
         self.send_to_all(
@@ -105,6 +112,15 @@ impl MachineContext {
         if self.should_step_down() && vouch_request_id != 0 {
             self.announce_step_down(now);
         }
+    }
+
+    /// Returns whether this leader has stopped receiving, and sends queries instead of heartbeats.
+    /// Peers answer a query only if its sender has a session and a candidate entry.
+    pub(crate) fn is_deaf(&self, now: Timestamp) -> bool {
+        let is_own = |entry: &Candidate| entry.value == self.params.value;
+        self.voter_support.is_deaf(now, &self.params)
+            && self.sessionless.is_none()
+            && self.group.held_entries().any(is_own)
     }
 
     pub(crate) fn beat_deadline(&self) -> Option<(Timestamp, DeadlineReason)> {
@@ -262,6 +278,7 @@ impl MachineContext {
             Message::LeaderHeard { query, .. } if is_about_us => {
                 let sent_at = Timestamp::from_sequence(query);
                 self.roll_call.record_answer(&received.from, sent_at);
+                self.voter_support.record_query_answer(now);
             }
             Message::LeaderHeard { query, ago } => {
                 if let Some(monitor) = self.listener.monitor_of(&received.leader) {

@@ -109,6 +109,14 @@ impl Member {
         }
     }
 
+    /// Makes the next heartbeat due at once, if this host leads or tries to regain its lease.
+    pub(crate) fn beat_now(&mut self, core: &mut MachineContext, now: Timestamp) {
+        core.heartbeats.beat_now(now);
+        if let Position::Standby(standby) = &mut self.position {
+            standby.beat_now(now);
+        }
+    }
+
     pub(crate) fn deadlines(
         &self,
         core: &MachineContext,

@@ -1,5 +1,6 @@
 //! Tests of a leader whose voter list is *direct*, that is, permits a fast takeover.
 
+use super::roll_call::answer_roll_call;
 use super::vouching::{
     all, guarded, leading_with_voters, silence, voter, vouched_by, vouches, written,
 };
@@ -338,6 +339,7 @@ fn switchover_waits_until_target_replies_to_heartbeats() {
     bench.answer_group(20, all(), Some(Request { index: 20, to }));
     assert!(bench.leads() && !bench.has_request(Kind::DropSwitchover));
     bench.step(vouches(2, bench.now));
+    answer_roll_call(&mut bench, 2);
     assert!(!bench.leads());
 }
 
@@ -362,4 +364,48 @@ fn leader_that_is_stepping_down_does_not_presume_silent_standby_dead() {
         core.voter_support.record_heartbeat(bench.now + time);
         assert!(!core.has_stopped_replying(&voter(2)));
     }
+}
+
+/// Returns a leader with the short lease, from which the store and `last_peers` fell silent `time`
+/// ago. Its other peer has been silent for longer.
+fn in_silence(last_peers: &[u8], time: Duration) -> Bench {
+    let (mut bench, number) = direct_leader();
+    calm_at(&mut bench, guarded(10, "ours", number), ms(1_500), &[2, 3]);
+    calm_at(&mut bench, guarded(10, "ours", number), ms(600), last_peers);
+    bench.advance(time);
+    bench.sent.clear();
+    bench
+}
+
+fn has_sent_heartbeat(bench: &Bench) -> bool {
+    let mut sent = bench.sent.iter();
+    sent.any(|sent| matches!(sent.message, Message::Heartbeat { .. }))
+}
+
+#[test]
+fn leader_that_hears_nothing_sends_no_heartbeat_until_query_is_answered() {
+    // The lease is still valid after the first time, and has expired after the second.
+    for (time, leads) in [(ms(350), true), (ms(1_000), false)] {
+        let mut bench = in_silence(&[2, 3], time);
+        bench.advance(ms(200));
+        assert_eq!(bench.leads(), leads);
+        assert!(!has_sent_heartbeat(&bench) && !bench.has_request(Kind::Release));
+        answer_roll_call(&mut bench, 3);
+        assert!(has_sent_heartbeat(&bench));
+    }
+}
+
+#[test]
+fn leader_keeps_sending_heartbeats_if_its_only_replying_peer_falls_silent() {
+    let mut bench = in_silence(&[2], ms(800));
+    bench.advance(ms(200));
+    assert!(has_sent_heartbeat(&bench));
+}
+
+#[test]
+fn leader_sends_heartbeat_at_once_after_its_own_stall() {
+    let mut bench = in_silence(&[2, 3], Duration::ZERO);
+    bench.now = bench.now + ms(700);
+    bench.step(Event::DeadlineReached);
+    assert!(has_sent_heartbeat(&bench));
 }

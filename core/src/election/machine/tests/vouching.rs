@@ -4,6 +4,7 @@
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::num::NonZero;
 
+use super::roll_call::answer_roll_call;
 use super::takeover::{candidate, options, ours, successor};
 use super::*;
 use crate::election::call::VotersChange;
@@ -664,6 +665,7 @@ fn host_that_stopped_replying_gets_no_handover() {
         silence(&mut bench, ms(600), &[alive]);
         bench.step(Event::Stop);
         bench.off();
+        answer_roll_call(&mut bench, alive);
         assert_eq!(successor(&bench), Some(format!("web{alive}")));
     }
 }
@@ -684,5 +686,6 @@ fn unresponsive_host_with_higher_priority_does_not_preempt_the_leader() {
     silence(&mut bench, ms(1_100), &[2]);
     assert!(bench.leads());
     bench.step(vouches(3, bench.now));
+    answer_roll_call(&mut bench, 3);
     assert!(!bench.leads(), "it is back");
 }

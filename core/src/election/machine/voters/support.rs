@@ -80,6 +80,8 @@ pub(crate) struct VoterSupport {
     /// When the last heartbeat was due. A leader that lists no voter but itself needs no replies,
     /// and extends its lease from this instant.
     requested_at: Option<Timestamp>,
+    /// When a peer last answered a query of this leader.
+    query_answered_at: Option<Timestamp>,
     /// How long the store took for the last confirmation of the lock.
     confirmation_took: Duration,
     warning: Option<Warning>,

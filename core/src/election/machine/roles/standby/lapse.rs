@@ -45,6 +45,12 @@ impl Standby {
             .then_some((*beat_at, DeadlineReason::Heartbeat))
     }
 
+    pub(crate) fn beat_now(&mut self, now: Timestamp) {
+        if let Some(lapse) = &mut self.lapse {
+            lapse.beat_at = lapse.beat_at.min(now);
+        }
+    }
+
     pub(super) fn beat(&mut self, core: &mut MachineContext, now: Timestamp, own: &SessionId) {
         let is_due = self.beat_deadline(core).is_some_and(|(at, _)| at <= now);
         if let (true, Some(lapse)) = (is_due, &mut self.lapse) {

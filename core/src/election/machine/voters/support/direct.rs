@@ -157,6 +157,35 @@ impl VoterSupport {
             && silent_from < Some(now)
     }
 
+    /// Returns whether this leader is *deaf*: the store and at least two peers have fallen silent
+    /// together, and heartbeats have gone unanswered for a third of the short lease since.
+    ///
+    /// Either the whole network is silent, or only this host receives nothing. In the second case,
+    /// each heartbeat gets a promise that never arrives, and only delays the takeover. So a deaf
+    /// leader sends queries instead, and resumes its heartbeats at the first answer.
+    ///
+    /// A peer whose daemon has restarted during an outage of the store replies only to heartbeats.
+    /// That is why one silent peer is not enough, and neither is a store that failed earlier.
+    pub(crate) fn is_deaf(&self, now: Timestamp, params: &Params) -> bool {
+        let Some(last) = self.newest_answer() else {
+            return false;
+        };
+        let span = params.lease_params.direct().span();
+        let heard_at = self.query_answered_at.map_or(last, |at| at.max(last));
+        let together = Some(last.before(params.voter_timeout()));
+        let peers = self.known.iter().filter(|known| known.answered >= together);
+        let store_responded_at = self.min_index.map(|(_, came_at)| came_at);
+        self.requested_at > Some(heard_at + span / 3)
+            && self.may_not_receive(now, params)
+            && store_responded_at > Some(last.before(params.lease_params.relaxed_interval() * 2))
+            && peers.count() >= 2
+    }
+
+    /// Records a peer's answer to a query, which shows that this leader is not deaf.
+    pub(crate) const fn record_query_answer(&mut self, now: Timestamp) {
+        self.query_answered_at = Some(now);
+    }
+
     pub(crate) fn misses_voter(
         &self,
         now: Timestamp,
