@@ -20,7 +20,7 @@ use vip_core::election::peer::{Neighbours, Reachability};
 use vip_core::election::session::SessionId;
 use vip_core::vip::holder_probe::MAX_ADDRESSES;
 use vip_core::vip::leader_watch::{Answerer, LeaderWatch, ProbeRecord};
-use vip_core::vip::reachability::Outcome;
+use vip_core::vip::reachability::{Outcome, REPLY_TIMEOUT};
 use vip_core::vip::timetable::{self, ARP_SLOT, NDP_SLOT, ROUND, Seat};
 use vip_netlink::{Claim, Netlink, Tables};
 
@@ -38,9 +38,6 @@ const REPEAT_GAP: Duration = Duration::from_millis(200);
 /// For how long a VIP is still considered to respond after its next probe was due. If it has
 /// stopped responding, that is detected within this time.
 const REPLY_GRACE: Duration = Duration::from_secs(5);
-
-/// The timeout for an ARP or NDP reply, and for connecting to the service.
-const REPLY_TIMEOUT: Duration = Duration::from_millis(300);
 
 /// Probes whether VIPs that other hosts hold are reachable from this host.
 pub(crate) struct ReachabilityMonitor {

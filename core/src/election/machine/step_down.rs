@@ -146,7 +146,8 @@ fn bad_health(core: &MachineContext, holder: LockHolder<'_>) -> Option<StepDown>
 
 /// Returns the automatic step-down in favour of a host that would serve the VIP better.
 fn better_host(core: &MachineContext, now: Timestamp, holder: LockHolder<'_>) -> Option<StepDown> {
-    if let Some(to) = core.reached_elsewhere(now, holder.session) {
+    let better_connected = core.better_connected_host(now, holder.session);
+    if let Some(to) = better_connected.or_else(|| core.reached_elsewhere(now, holder.session)) {
         let plan = HandoverPlan::to(&to);
         let reason = StepDownReason::Unanswered(to);
         return Some(StepDown { reason, plan });

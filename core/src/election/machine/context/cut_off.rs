@@ -5,15 +5,20 @@
 //! found itself cut off, a standby probes too. If the standby reaches some other machine but not
 //! the leader's host, it ends the leader's session. Lost heartbeats alone do not trigger this.
 //!
-//! Ending the session is safe, because the next leader must still wait for the lock-delay.
+//! If the heartbeats still arrive over another network, the standby first asks the leader to hand
+//! over, once the VIP has been silent for a lock-delay. That saves the wait after the session's end.
+//!
+//! Both ways are safe: a leader removes its VIP before a handover, and after the end of a session
+//! the next leader must still wait for the lock-delay.
 
+use alloc::string::String;
 use core::net::IpAddr;
 
 use super::MachineContext;
 use crate::election::candidate::Member;
 use crate::election::machine::heartbeats::monitor::HeartbeatMonitor;
 use crate::election::machine::voters::support::VOTER_TIMEOUT;
-use crate::election::peer::{Message, Neighbours};
+use crate::election::peer::{Datagram, Message, Neighbours};
 use crate::election::rules::Rule;
 use crate::election::session::SessionId;
 use crate::election::status::Feature;
@@ -85,10 +90,10 @@ impl MachineContext {
         let reached_at = self.connectivity.reached_others_at();
         let is_confirmed = reached_at.is_some_and(|at| self.listener.is_confirmed_since(at));
         if !is_better_off {
-            self.connectivity.forget_reply();
+            self.connectivity.forget_doubt_of_leader();
         } else if is_confirmed && !self.listener.is_deposing() {
             self.connectivity.forget_reply();
-            self.listener.depose(now, &mut self.outbox);
+            self.replace_cut_off_leader(now, own);
         }
         if self.neighbours_due().is_none_or(|at| now < at) {
             return;
@@ -107,11 +112,47 @@ impl MachineContext {
         self.probe_neighbours(now, contact.map(|contact| contact.address.ip()));
     }
 
+    fn replace_cut_off_leader(&mut self, now: Timestamp, own: &SessionId) {
+        let contact = self.leader_as_member().map(|member| member.contact);
+        if let Some((contact, leader)) = contact.zip(self.listener.listens_to())
+            && self.expects_handover()
+            && self.connectivity.ask_for_lock()
+        {
+            let group = self.params.group;
+            let request = Datagram::new(now, own, leader, Message::SteppingDown { group });
+            self.outbox.send(contact, request);
+        } else {
+            self.listener.depose(now, &mut self.outbox);
+        }
+    }
+
+    /// Returns whether a cut-off leader is likely to hand over at once when asked. Otherwise the
+    /// standby ends the session as early as it can, because the lock-delay then still follows.
+    fn expects_handover(&self) -> bool {
+        self.listener.receives_heartbeats()
+            && self.params.lease_params.may_be_direct()
+            && !self.hooks.has_before_standby()
+    }
+
+    /// Returns the name of the standby that has asked this cut-off leader for the lock, and can
+    /// take it.
+    pub(crate) fn better_connected_host(&self, now: Timestamp, own: &SessionId) -> Option<String> {
+        let standby = self.connectivity.better_connected_standby(now)?;
+        let value = &self.group.by_session(standby)?.value;
+        Some(self.successor(own, Some(value))?.value)
+    }
+
     pub(crate) fn neighbours_due(&self) -> Option<Timestamp> {
         let is_unheard =
             self.listener.leader().is_some() && self.listener.last_heartbeat_at().is_none();
-        self.connectivity
-            .standby_deadline(self.may_be_better_off(), is_unheard)
+        let replace_at = self.may_be_better_off().then(|| {
+            let missed_since = self.reachability.missed_since();
+            let tolerated = self.params.lease_params.direct().lock_delay();
+            missed_since
+                .filter(|_| self.expects_handover())
+                .map_or(Timestamp::ZERO, |since| since + tolerated)
+        });
+        self.connectivity.standby_deadline(replace_at, is_unheard)
     }
 
     fn probe_neighbours(&mut self, now: Timestamp, leader: Option<IpAddr>) {

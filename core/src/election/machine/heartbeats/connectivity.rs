@@ -14,11 +14,15 @@ use core::time::Duration;
 use crate::election::machine::Action;
 use crate::election::machine::probes::reachability::REPEAT;
 use crate::election::peer::Neighbours;
+use crate::election::session::SessionId;
 use crate::election::time::Timestamp;
 
 /// How often a host probes its neighbours while it, or its leader, is cut off from the network. A
 /// standby that gets no heartbeats from a new leader also waits this long before it first probes.
 pub(crate) const CUT_OFF_INTERVAL: Duration = Duration::from_secs(1);
+
+/// How long a probe of the neighbours waits for their replies.
+const PROBE_TIME: Duration = Duration::from_millis(500);
 
 /// The interval between later probes of a standby that gets no heartbeats. It is long because some
 /// networks block all heartbeats.
@@ -40,6 +44,10 @@ pub(crate) struct Connectivity {
     probed_at: Timestamp,
     /// Whether the last probe got a reply from a third machine, but none from the leader's host.
     reaches_others: bool,
+    /// Whether this standby has asked its cut-off leader to hand over.
+    has_asked_for_lock: bool,
+    /// The session of the last standby that has asked this cut-off leader to hand over, and when.
+    asked_by: Option<(SessionId, Timestamp)>,
 }
 
 impl Connectivity {
@@ -78,7 +86,8 @@ impl Connectivity {
 
     /// Records that this standby has begun to monitor a new leader.
     pub(crate) fn meet_leader(&mut self, now: Timestamp) {
-        (self.due, self.reaches_others) = (now + CUT_OFF_INTERVAL, false);
+        self.due = now + CUT_OFF_INTERVAL;
+        self.forget_doubt_of_leader();
     }
 
     /// Updates whether this host is cut off, from the result of probing its neighbours.
@@ -139,14 +148,17 @@ impl Connectivity {
     }
 
     /// Returns when a standby next probes its neighbours, or `None` if it has no reason to.
+    ///
+    /// `replace_at` is the earliest time at which this standby may replace its cut-off leader, if
+    /// it has one. The probe that justifies the replacement ends no sooner.
     pub(crate) fn standby_deadline(
         &self,
-        may_be_better_off: bool,
+        replace_at: Option<Timestamp>,
         is_leader_unheard: bool,
     ) -> Option<Timestamp> {
-        match may_be_better_off {
-            true => Some(self.probed_at + CUT_OFF_INTERVAL),
-            false => (self.cut_off || is_leader_unheard).then_some(self.due),
+        match replace_at {
+            Some(at) => Some(at.before(PROBE_TIME).max(self.probed_at + CUT_OFF_INTERVAL)),
+            None => (self.cut_off || is_leader_unheard).then_some(self.due),
         }
     }
 
@@ -160,13 +172,35 @@ impl Connectivity {
         self.reaches_others = false;
     }
 
+    /// Records that this standby no longer has a reason to replace its leader.
+    pub(crate) const fn forget_doubt_of_leader(&mut self) {
+        (self.reaches_others, self.has_asked_for_lock) = (false, false);
+    }
+
+    /// Records that this standby asks its cut-off leader to hand over. Returns `false` if it has
+    /// already done so in vain.
+    pub(crate) const fn ask_for_lock(&mut self) -> bool {
+        !core::mem::replace(&mut self.has_asked_for_lock, true)
+    }
+
+    /// Records that a standby has asked this leader to hand over.
+    pub(crate) fn record_request_for_lock(&mut self, now: Timestamp, standby: SessionId) {
+        self.asked_by = Some((standby, now));
+    }
+
+    /// Returns the standby that has just asked for the lock, if this leader is cut off.
+    pub(crate) fn better_connected_standby(&self, now: Timestamp) -> Option<&SessionId> {
+        let (standby, asked_at) = self.asked_by.as_ref()?;
+        (self.cut_off && now < *asked_at + CUT_OFF_INTERVAL).then_some(standby)
+    }
+
     /// Returns the action that probes the neighbours and the host at `leader`, and records that the
     /// probe is in flight.
     pub(crate) fn start_probe(&mut self, now: Timestamp, leader: Option<IpAddr>) -> Action {
         (self.probed_at, self.due, self.reaches_others) = (now, now + NO_HEARTBEAT_INTERVAL, false);
         Action::ProbeNeighbours {
             leader,
-            within: CUT_OFF_INTERVAL / 2,
+            within: PROBE_TIME,
         }
     }
 }
@@ -190,8 +224,8 @@ mod tests {
     fn standby_keeps_probing_its_neighbours_until_one_replies() {
         let mut connectivity = Connectivity::new(at(0));
         connectivity.record_neighbours(at(0), Neighbours::NoReplies, false);
-        assert_eq!(connectivity.standby_deadline(false, false), Some(at(1000)));
+        assert_eq!(connectivity.standby_deadline(None, false), Some(at(1000)));
         connectivity.record_neighbours(at(1000), Neighbours::LeaderHost, false);
-        assert_eq!(connectivity.standby_deadline(false, false), None);
+        assert_eq!(connectivity.standby_deadline(None, false), None);
     }
 }

@@ -25,6 +25,7 @@ use crate::election::session::SessionId;
 use crate::election::session_record::PreviousSession;
 use crate::election::status::{Holder, Unanswered};
 use crate::election::time::Timestamp;
+use crate::vip::reachability::REPLY_TIMEOUT;
 
 /// The interval at which a standby repeats its report to the leader.
 pub(crate) const REPEAT: Duration = Duration::from_secs(5);
@@ -63,6 +64,8 @@ pub(crate) struct AddressReachability {
     /// Whether the leader's VIP, which has replied before, has missed the last probe although
     /// another machine replied.
     is_missed: bool,
+    /// When the first probe of the current series without a reply from the leader's VIP was sent.
+    missed_since: Option<Timestamp>,
     /// Whether this standby finds the leader's VIP lost.
     is_lost: bool,
     /// Whether both of these have happened, in this order: a probe of the leader's VIP got no
@@ -142,7 +145,11 @@ impl AddressReachability {
     ) {
         (self.is_missed, self.is_lost) = (is_missed, is_lost);
         let last = self.found.as_ref();
-        self.is_miss_confirmed &= is_missed && last.is_some_and(|(of, _)| *of == leader);
+        let is_same_leader = last.is_some_and(|(of, _)| *of == leader);
+        self.is_miss_confirmed &= is_missed && is_same_leader;
+        let missed_since = self.missed_since.filter(|_| is_same_leader);
+        self.missed_since = (is_missed || matches!(found, Some(Reachability::SilentSince(_))))
+            .then(|| missed_since.unwrap_or(now.before(REPLY_TIMEOUT)));
         self.found = found.map(|found| (leader, found));
         self.report_at = now;
     }
@@ -312,6 +319,10 @@ impl AddressReachability {
     pub(crate) fn misses_address(&self, leader: &Holder) -> bool {
         self.address_answers(Some(leader))
             .is_some_and(|answers| !answers || self.is_missed)
+    }
+
+    pub(crate) const fn missed_since(&self) -> Option<Timestamp> {
+        self.missed_since
     }
 
     /// Returns whether the leader's link to the VIP's network seems dead. That is so if the VIP has

@@ -60,7 +60,7 @@ impl Bench {
         Self::with_lease_params(LeaseParams::managed(D, T), pacing, options, candidates)
     }
 
-    fn with_lease_params(
+    pub(super) fn with_lease_params(
         lease_params: LeaseParams,
         pacing: Pacing,
         options: Options,

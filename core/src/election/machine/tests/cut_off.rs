@@ -1,6 +1,6 @@
 //! Tests of a leader or standby that is cut off from the VIP's network.
 
-use super::takeover::{confirmed_for, ours};
+use super::takeover::{confirmed_for, ours, successor};
 use super::vouching::{NUMBER, all, heartbeat, listing, voter, vouches, vouching};
 use super::*;
 use crate::election::candidate::{Candidate, Member};
@@ -53,7 +53,10 @@ fn leader_cut_off_from_lan_keeps_leading_but_withdraws_from_future_elections() {
 /// Returns a standby. With `is_leader_cut_off`, its leader has replaced its candidate entry with a
 /// member entry, as a leader does that finds itself cut off.
 fn standby(is_leader_cut_off: bool) -> Bench {
-    let mut bench = Bench::with(vouching(), all());
+    seeing_leader(Bench::with(vouching(), all()), is_leader_cut_off)
+}
+
+fn seeing_leader(mut bench: Bench, is_leader_cut_off: bool) -> Bench {
     let mut read = listing(7, NUMBER, &[], D);
     (read.voters, read.candidates) = (None, vec![ours()]);
     let Candidate {
@@ -83,7 +86,16 @@ fn deposes(
     receives_heartbeats: bool,
     found: impl Fn(Timestamp) -> Neighbours,
 ) -> bool {
-    for _ in 0..60 {
+    deposes_within(bench, 3_000, receives_heartbeats, found)
+}
+
+fn deposes_within(
+    bench: &mut Bench,
+    millis: u64,
+    receives_heartbeats: bool,
+    found: impl Fn(Timestamp) -> Neighbours,
+) -> bool {
+    for _ in 0..millis / 50 {
         bench.advance(ms(50));
         if receives_heartbeats {
             bench.step(heartbeat(bench.now.sequence()));
@@ -261,6 +273,73 @@ fn partitioned_leader_is_deposed_after_a_single_unanswered_vip_probe() {
             is_missed && is_leader_cut_off,
             "preemption"
         );
+    }
+}
+
+/// Returns a standby with a lock-delay of 2 s whose leader is cut off, but still sends heartbeats.
+/// A probe of the VIP has just timed out.
+fn standby_of_dead_port() -> Bench {
+    let lease_params = LeaseParams::managed(D, T).with_fence();
+    let lease_params = lease_params.with_direct_lock_delay(ms(2_000));
+    let bench = Bench::with_lease_params(lease_params, Pacing::SINGLE, vouching(), all());
+    let mut bench = seeing_leader(bench, true);
+    assert!(!deposes(&mut bench, true, Neighbours::Others));
+    bench.step(vip_probed(true));
+    bench
+}
+
+fn vip_probed(is_missed: bool) -> Event {
+    Event::Reachability {
+        leader: SessionId::new("theirs"),
+        found: Some(Reachability::Answers),
+        is_isolated: false,
+        is_missed,
+        is_lost: false,
+    }
+}
+
+fn has_asked_for_lock(bench: &Bench) -> bool {
+    let mut sent = bench.sent.iter();
+    sent.any(|sent| matches!(sent.message, Message::SteppingDown { .. }))
+}
+
+#[test]
+fn standby_asks_cut_off_leader_for_lock_and_deposes_it_only_if_it_stays() {
+    let mut bench = standby_of_dead_port();
+    assert!(!deposes_within(&mut bench, 1_150, true, Neighbours::Others));
+    assert!(!has_asked_for_lock(&bench));
+    assert!(!deposes_within(&mut bench, 200, true, Neighbours::Others));
+    assert!(has_asked_for_lock(&bench));
+    assert!(deposes_within(&mut bench, 1_100, true, Neighbours::Others));
+}
+
+#[test]
+fn port_that_returns_within_lock_delay_keeps_vip() {
+    let mut bench = standby_of_dead_port();
+    assert!(!deposes_within(&mut bench, 1_000, true, Neighbours::Others));
+    bench.step(vip_probed(false));
+    assert!(!deposes(&mut bench, true, Neighbours::Others) && !has_asked_for_lock(&bench));
+}
+
+#[test]
+fn leader_hands_over_to_standby_that_asks_only_if_it_is_cut_off() {
+    for (found, next) in [
+        (Neighbours::NoReplies, Some("web3")),
+        (Neighbours::LeaderHost, None),
+    ] {
+        let mut bench = leader(all());
+        bench.step(Event::Neighbours(found));
+        let group = bench.machine.core.params.group;
+        let (from, message) = (voter(3).session, Message::SteppingDown { group });
+        bench.step(Event::Received {
+            at: bench.now,
+            from: voter(3).contact.unwrap().address,
+            received: Datagram::new(bench.now, &from, &ours().session, message),
+        });
+        if !bench.leads() {
+            bench.off();
+        }
+        assert_eq!(successor(&bench).as_deref(), next);
     }
 }
 
