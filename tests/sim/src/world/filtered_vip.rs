@@ -37,12 +37,15 @@ impl World<'_> {
     }
 
     /// Checks a handover, if its reason is that no standby could reach the VIP. Applies if the only
-    /// faults so far are filters and standbys' dead ports.
+    /// faults so far are filters and standbys' dead ports, and the leader's own port works.
     pub(super) fn check_unreachable_handover(&mut self, giver: Seat) {
         let election = self.hosts[giver].election.as_ref();
         let reason = election.and_then(|election| election.machine.status().step_down_reason);
         if !matches!(reason, Some(StepDownReason::Unanswered(_))) {
             return;
+        }
+        if !self.network.has_clients(giver.host) {
+            return self.tally.saw("handovers from a dead port");
         }
         self.tally.saw("handovers of an unreachable address");
         self.hosts[giver].filter.handovers += 1;
