@@ -15,8 +15,17 @@ pub(super) fn voter(is_direct: bool) -> Bench {
 }
 
 fn voter_among(hosts: &[(&str, u64)], is_direct: bool, drained: Vec<String>) -> Bench {
+    voter_with_delay(DELAY, hosts, is_direct, drained)
+}
+
+fn voter_with_delay(
+    delay: Duration,
+    hosts: &[(&str, u64)],
+    is_direct: bool,
+    drained: Vec<String>,
+) -> Bench {
     let mut bench = Bench::with(vouching(), all());
-    let mut read = listing(7, NUMBER, hosts, DELAY);
+    let mut read = listing(7, NUMBER, hosts, delay);
     read.drained = drained;
     read.candidates[1].session = SessionId::new("theirs");
     read.voters.as_mut().unwrap().voters.is_direct = is_direct;
@@ -46,6 +55,24 @@ fn standby_takes_over_one_lock_delay_after_last_acknowledged_heartbeat() {
     assert!(!bench.has_request(Kind::Depose));
     bench.answer(Kind::TakeOver, Ok(Answer::Done));
     assert!(bench.leads());
+}
+
+#[test]
+fn slow_read_of_lock_does_not_delay_takeover() {
+    let hosts = [("web2", 2), ("web1", 1)];
+    let mut bench = voter_with_delay(ms(2_000), &hosts, true, Vec::new());
+    let mut sent_at = std::collections::BTreeMap::new();
+    let took = (10..3_000).step_by(10).find(|_| {
+        bench.advance(ms(10));
+        for (op, call) in bench.in_flight.clone() {
+            let is_due = bench.now >= *sent_at.entry(op).or_insert(bench.now) + ms(400);
+            if matches!(call, Call::Read) && is_due {
+                bench.answer_read(guarded(7, "theirs", NUMBER));
+            }
+        }
+        bench.has_request(Kind::TakeOver)
+    });
+    assert_eq!(took, Some(2_010));
 }
 
 #[test]

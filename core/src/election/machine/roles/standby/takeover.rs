@@ -60,6 +60,8 @@ pub(super) struct HeldLock {
     since: Timestamp,
     /// The send time and the response time of the consistent read that must precede the takeover.
     confirmation: Option<(Timestamp, Timestamp)>,
+    /// The send time and the duration of the slowest read since the leader fell silent.
+    slowest_read: Option<(Timestamp, Duration)>,
 }
 
 impl HeldLock {
@@ -95,8 +97,21 @@ impl HeldLock {
         Some((from + self.lock_delay(core)? + WAIT_EXTRA).max(core.history.forgotten_until()))
     }
 
+    /// Returns when to send the read that precedes the takeover. If the store is slow, that is
+    /// early enough for the response to arrive during the wait.
     fn read_at(&self, core: &MachineContext) -> Option<Timestamp> {
-        Some(self.lease_over_at(core)?.before(listening(core)))
+        let head_start = (self.read_time(core) * 2).min(self.lock_delay(core)? / 2);
+        Some(
+            self.lease_over_at(core)?
+                .before(listening(core) + head_start),
+        )
+    }
+
+    /// Returns the longest time that a read has taken since this host's last promise to the leader.
+    fn read_time(&self, core: &MachineContext) -> Duration {
+        self.slowest_read
+            .filter(|(sent_at, _)| Some(*sent_at) > core.vouching.last_at())
+            .map_or(Duration::ZERO, |(_, took)| took)
     }
 
     /// Before a takeover, a standby must check the lock once more with a consistent read. Returns
@@ -145,14 +160,18 @@ impl Standby {
             list: *list,
             since: now,
             confirmation: None,
+            slowest_read: None,
         });
     }
 
     /// Records that a consistent read has shown the lock as held by another session.
     pub(super) fn confirm_holder(&mut self, core: &MachineContext, now: Timestamp, sent: Pending) {
-        if let Some(held) = &mut self.held
-            && held.confirmed_at(core).is_none()
-        {
+        let Some(held) = &mut self.held else { return };
+        let took = now.since(sent.issued_at);
+        if took > held.read_time(core) {
+            held.slowest_read = Some((sent.issued_at, took));
+        }
+        if held.confirmed_at(core).is_none() {
             held.confirmation = Some((sent.issued_at, now));
         }
     }
@@ -206,12 +225,14 @@ impl Standby {
         // Check whether the leader is alive but has lost its lease. Such a leader keeps sending
         // heartbeats, but stops asking us to reply, so its last heartbeat is newer than our last
         // reply. Before taking over, give it one lock-delay to regain its lease by writing to the
-        // lock.
-        let grace = match core.listener.last_heartbeat_at() > core.vouching.last_at() {
-            true => held.lock_delay(core)?,
-            false => listening(core),
+        // lock. A read that was sent early must not shorten that time.
+        let free_at = match core.listener.last_heartbeat_at() > core.vouching.last_at() {
+            true => {
+                let usual = over_at.before(listening(core)) + held.read_time(core);
+                confirmed_at.max(usual) + held.lock_delay(core)?
+            }
+            false => over_at.max(confirmed_at + listening(core)),
         };
-        let free_at = over_at.max(confirmed_at + grace);
         let is_candidate = |own: &&SessionId| {
             core.may_lead() && !core.is_outvoted() && core.group.by_session(own).is_some()
         };
