@@ -446,7 +446,9 @@ impl PeerSocket {
             }
             (Some(_), Message::LeaderHeard { query: queried, .. }) => {
                 let mut queries = lock(&self.queries);
-                let Some(query) = queries.iter_mut().find(|one| one.sequence == queried) else {
+                // Queries to several hosts can have the same sequence number.
+                let alike = queries.iter_mut().filter(|one| one.sequence == queried);
+                let Some(query) = alike.max_by_key(|one| one.route.0 == received.from) else {
                     return;
                 };
                 query.answer = Some(received.clone());

@@ -9,7 +9,6 @@ use crate::election::call::Successor;
 use crate::election::candidate::{Candidate, rank};
 use crate::election::machine::GiveUp;
 use crate::election::machine::heartbeats::roll_call::Question;
-use crate::election::peer::{Datagram, Message};
 use crate::election::session::SessionId;
 use crate::election::time::Timestamp;
 
@@ -71,36 +70,48 @@ impl MachineContext {
     /// A candidate that could not answer is not asked, and so gets the lock without an answer:
     ///
     /// - It does not reply to heartbeats, because they or its replies are off or blocked.
+    /// - Its process has so many groups that it skips most datagrams.
     /// - This host's candidate entry is gone, and with it the secret for signing the answer.
     pub(crate) fn call_roll(&mut self, now: Timestamp, own: &SessionId) {
         let can_ask = self.params.pacing.calls_roll && self.group.by_session(own).is_some();
         let Some(interval) = self.params.options.peer_interval.filter(|_| can_ask) else {
             return;
         };
+        let timeout = self.params.voter_timeout();
+        let has_choice = self.eligible(own, None).count() > 1;
         let question = |candidate: &Candidate| {
-            let replied_at = self.voter_support.last_answer_of(&candidate.value)?;
-            let round_trip = self.voter_support.round_trip_to(&candidate.value);
-            let question = Question {
+            let (replied_at, round_trip) =
+                self.voter_support.last_prompt_reply(&candidate.value)?;
+            // A standby that is merely slow can still take a released lock, so the wait is short.
+            // But it must not lose the lock to a worse standby until it counts as missing.
+            let mut due_at = now + interval + round_trip.min(timeout) * 2;
+            if has_choice {
+                due_at = due_at.max(replied_at + timeout);
+            }
+            let expires_at = replied_at + self.params.lease_params.ttl();
+            let is_recent = Some(replied_at) >= self.group.since_of(&candidate.session);
+            (is_recent && now < expires_at).then_some(Question {
+                leader: own.clone(),
                 session: candidate.session.clone(),
                 value: candidate.value.clone(),
+                contact: candidate.contact?,
                 asked_at: now,
-                due_at: Some(now + interval + round_trip.min(self.params.voter_timeout()) * 2),
-                expires_at: replied_at + self.params.lease_params.ttl(),
-            };
-            let replies = Some(replied_at) >= self.group.since_of(&candidate.session)
-                && now < question.expires_at;
-            replies.then_some((candidate.contact?, question))
+                send_at: now,
+                due_at: Some(due_at),
+                expires_at,
+            })
         };
-        for (contact, question) in Vec::from_iter(self.eligible(own, None).filter_map(question)) {
-            self.outbox
-                .send(contact, Datagram::new(now, own, own, Message::LeaderQuery));
+        for question in Vec::from_iter(self.eligible(own, None).filter_map(question)) {
             self.roll_call.ask(question);
         }
+        self.roll_call.send(now, interval, &mut self.outbox);
     }
 
     pub(crate) fn update_roll_call(&mut self, now: Timestamp) {
         self.roll_call
             .update(now, |value| self.voter_support.last_answer_of(value));
+        let interval = self.params.options.peer_interval.unwrap_or_default();
+        self.roll_call.send(now, interval, &mut self.outbox);
     }
 
     /// Returns whether another candidate should lead instead of this host, because this host's VIPs

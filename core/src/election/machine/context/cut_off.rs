@@ -130,16 +130,16 @@ impl MachineContext {
     /// standby ends the session as early as it can, because the lock-delay then still follows.
     fn expects_handover(&self) -> bool {
         self.listener.receives_heartbeats()
+            && self.reachability.missed_since().is_some()
             && self.params.lease_params.may_be_direct()
             && !self.hooks.has_before_standby()
     }
 
-    /// Returns the name of the standby that has asked this cut-off leader for the lock, and can
-    /// take it.
+    /// Returns the name of the best standby, if this leader is cut off and a standby has asked it
+    /// to hand over.
     pub(crate) fn better_connected_host(&self, now: Timestamp, own: &SessionId) -> Option<String> {
-        let standby = self.connectivity.better_connected_standby(now)?;
-        let value = &self.group.by_session(standby)?.value;
-        Some(self.successor(own, Some(value))?.value)
+        let must_go = self.connectivity.must_hand_over(now);
+        must_go.then(|| Some(self.successor(own, None)?.value))?
     }
 
     pub(crate) fn neighbours_due(&self) -> Option<Timestamp> {

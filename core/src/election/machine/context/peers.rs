@@ -235,8 +235,7 @@ impl MachineContext {
         let is_about_us = own == Some(&received.leader);
         match received.message {
             Message::SteppingDown { group } if is_about_us && group == self.params.group => {
-                self.connectivity
-                    .record_request_for_lock(now, received.from);
+                self.connectivity.record_request_for_lock(now);
             }
             // `Machine::step` has already handled these messages.
             Message::HandedOver { .. } | Message::SteppingDown { .. } => {}
@@ -281,7 +280,8 @@ impl MachineContext {
             }
             Message::LeaderHeard { query, .. } if is_about_us => {
                 let sent_at = Timestamp::from_sequence(query);
-                self.roll_call.record_answer(&received.from, sent_at);
+                self.roll_call
+                    .record_answer((&received.from, came.1), sent_at);
                 self.voter_support.record_query_answer(now);
             }
             Message::LeaderHeard { query, ago } => {

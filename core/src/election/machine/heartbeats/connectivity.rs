@@ -14,7 +14,6 @@ use core::time::Duration;
 use crate::election::machine::Action;
 use crate::election::machine::probes::reachability::REPEAT;
 use crate::election::peer::Neighbours;
-use crate::election::session::SessionId;
 use crate::election::time::Timestamp;
 
 /// How often a host probes its neighbours while it, or its leader, is cut off from the network. A
@@ -46,8 +45,8 @@ pub(crate) struct Connectivity {
     reaches_others: bool,
     /// Whether this standby has asked its cut-off leader to hand over.
     has_asked_for_lock: bool,
-    /// The session of the last standby that has asked this cut-off leader to hand over, and when.
-    asked_by: Option<(SessionId, Timestamp)>,
+    /// When a standby last asked this leader to hand over.
+    asked_at: Option<Timestamp>,
 }
 
 impl Connectivity {
@@ -184,14 +183,13 @@ impl Connectivity {
     }
 
     /// Records that a standby has asked this leader to hand over.
-    pub(crate) fn record_request_for_lock(&mut self, now: Timestamp, standby: SessionId) {
-        self.asked_by = Some((standby, now));
+    pub(crate) const fn record_request_for_lock(&mut self, now: Timestamp) {
+        self.asked_at = Some(now);
     }
 
-    /// Returns the standby that has just asked for the lock, if this leader is cut off.
-    pub(crate) fn better_connected_standby(&self, now: Timestamp) -> Option<&SessionId> {
-        let (standby, asked_at) = self.asked_by.as_ref()?;
-        (self.cut_off && now < *asked_at + CUT_OFF_INTERVAL).then_some(standby)
+    /// Returns whether this leader is cut off, and a standby has just asked it to hand over.
+    pub(crate) fn must_hand_over(&self, now: Timestamp) -> bool {
+        self.cut_off && self.asked_at.is_some_and(|at| now < at + CUT_OFF_INTERVAL)
     }
 
     /// Returns the action that probes the neighbours and the host at `leader`, and records that the

@@ -5,12 +5,17 @@
 //! leader and its standbys at the same instant. So a leader asks when it decides to step down.
 //!
 //! Invariant: a roll call only decides whether the lock is handed over, and to which host. The
-//! question is a [`LeaderQuery`](crate::election::peer::Message::LeaderQuery), whose reply is no
-//! promise, so it extends no lease and delays no takeover.
+//! question is a [`Message::LeaderQuery`], whose reply is no promise, so it extends no lease and
+//! delays no takeover.
 
 use alloc::string::String;
 use alloc::vec::Vec;
+use core::net::SocketAddr;
+use core::time::Duration;
 
+use crate::election::candidate::Contact;
+use crate::election::machine::outbox::Outbox;
+use crate::election::peer::{Datagram, Message};
 use crate::election::session::SessionId;
 use crate::election::time::Timestamp;
 
@@ -23,10 +28,15 @@ pub(crate) struct RollCall {
 /// A question to one candidate.
 #[derive(Debug)]
 pub(crate) struct Question {
+    /// The session of the leader that asks.
+    pub(crate) leader: SessionId,
+    /// The candidate's session, trigger value and contact.
     pub(crate) session: SessionId,
-    /// The candidate's trigger value.
     pub(crate) value: String,
+    pub(crate) contact: Contact,
     pub(crate) asked_at: Timestamp,
+    /// When to send the question, or to send it again.
+    pub(crate) send_at: Timestamp,
     /// When the leader stops waiting for the answer. `None` once that time has passed.
     pub(crate) due_at: Option<Timestamp>,
     /// When the candidate's silence stops counting. The store has ended a dead host's session by
@@ -35,17 +45,35 @@ pub(crate) struct Question {
 }
 
 impl RollCall {
-    /// Records a question, unless an earlier one to the same candidate is still open.
+    /// Adds a question, unless an earlier one to the same candidate is still open.
     pub(crate) fn ask(&mut self, question: Question) {
         if self.question_to(&question.session).is_none() {
             self.open.push(question);
         }
     }
 
-    /// Records that the candidate with this session has answered the query sent at `sent_at`.
-    pub(crate) fn record_answer(&mut self, from: &SessionId, sent_at: Timestamp) {
-        self.open
-            .retain(|question| question.session != *from || !question.is_answered_by(sent_at));
+    /// Sends the questions that are due. They are repeated within one heartbeat `interval`, so that
+    /// one lost datagram does not rule out a candidate.
+    pub(crate) fn send(&mut self, now: Timestamp, interval: Duration, outbox: &mut Outbox) {
+        for question in &mut self.open {
+            if question.due_at.is_some() && now >= question.send_at {
+                let own = &question.leader;
+                let query = Datagram::new(now, own, own, Message::LeaderQuery);
+                outbox.send(question.contact, query);
+                question.send_at = now + interval * 2 / 3;
+            }
+        }
+    }
+
+    /// Records an answer to the query that was sent at `sent_at`.
+    ///
+    /// A process answers once for all its groups, with the session of any one of them. So the
+    /// answer's source address identifies the candidate too.
+    pub(crate) fn record_answer(&mut self, from: (&SessionId, SocketAddr), sent_at: Timestamp) {
+        self.open.retain(|question| {
+            let is_sender = question.session == *from.0 || question.contact.address == from.1;
+            !(is_sender && question.is_answered_by(sent_at))
+        });
     }
 
     /// Applies the passage of time, and the candidates' replies to heartbeats, which are answers
@@ -79,12 +107,10 @@ impl RollCall {
             .is_some_and(|question| question.due_at.is_none())
     }
 
-    /// Returns when the next answer becomes overdue.
+    /// Returns when a question must be repeated, or its answer becomes overdue.
     pub(crate) fn deadline(&self) -> Option<Timestamp> {
-        self.open
-            .iter()
-            .filter_map(|question| question.due_at)
-            .min()
+        let next = |question: &Question| Some(question.due_at?.min(question.send_at));
+        self.open.iter().filter_map(next).min()
     }
 
     fn question_to(&self, session: &SessionId) -> Option<&Question> {

@@ -148,8 +148,7 @@ impl AddressReachability {
         let is_same_leader = last.is_some_and(|(of, _)| *of == leader);
         self.is_miss_confirmed &= is_missed && is_same_leader;
         let missed_since = self.missed_since.filter(|_| is_same_leader);
-        self.missed_since = (is_missed || matches!(found, Some(Reachability::SilentSince(_))))
-            .then(|| missed_since.unwrap_or(now.before(REPLY_TIMEOUT)));
+        self.missed_since = is_missed.then(|| missed_since.unwrap_or(now.before(REPLY_TIMEOUT)));
         self.found = found.map(|found| (leader, found));
         self.report_at = now;
     }

@@ -322,9 +322,9 @@ fn port_that_returns_within_lock_delay_keeps_vip() {
 }
 
 #[test]
-fn leader_hands_over_to_standby_that_asks_only_if_it_is_cut_off() {
+fn leader_hands_over_to_best_standby_on_request_only_if_it_is_cut_off() {
     for (found, next) in [
-        (Neighbours::NoReplies, Some("web3")),
+        (Neighbours::NoReplies, Some("web2")),
         (Neighbours::LeaderHost, None),
     ] {
         let mut bench = leader(all());

@@ -403,6 +403,16 @@ fn leader_keeps_sending_heartbeats_if_its_only_replying_peer_falls_silent() {
 }
 
 #[test]
+fn leader_keeps_sending_heartbeats_to_silent_peers_that_get_no_queries() {
+    let mut bench = in_silence(&[2, 3], Duration::ZERO);
+    bench.answer_group(30, vec![super::takeover::ours()], None);
+    bench.advance(ms(400));
+    bench.sent.clear();
+    bench.advance(ms(200));
+    assert!(has_sent_heartbeat(&bench));
+}
+
+#[test]
 fn leader_sends_heartbeat_at_once_after_its_own_stall() {
     let mut bench = in_silence(&[2, 3], Duration::ZERO);
     bench.now = bench.now + ms(700);

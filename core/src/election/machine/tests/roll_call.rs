@@ -55,7 +55,7 @@ fn stopping_leader_removes_vip_at_once_and_hands_over_after_answer() {
 fn stopping_leader_hands_over_to_second_standby_if_first_does_not_answer() {
     let mut bench = stopped(answered_leader());
     answer_roll_call(&mut bench, 3);
-    bench.advance(ms(99));
+    bench.advance(ms(398));
     assert_eq!(successor(&bench), None);
     bench.advance(ms(1));
     assert_eq!(successor(&bench).as_deref(), Some("web3"));
@@ -66,8 +66,39 @@ fn leader_without_carrier_releases_lock_if_no_standby_answers() {
     let mut bench = answered_leader();
     bench.blocked();
     bench.off();
-    bench.advance(ms(100));
+    bench.advance(ms(400));
     assert!(bench.has_request(Kind::Release));
+}
+
+#[test]
+fn leader_with_one_standby_asks_twice_and_releases_lock_after_one_interval() {
+    let mut bench = answered_leader();
+    bench.answer_group(20, vec![ours(), voter(2)], None);
+    let mut bench = stopped(bench);
+    bench.advance(ms(100));
+    let sent = bench.sent.iter();
+    assert_eq!(
+        sent.filter(|sent| sent.message == Message::LeaderQuery)
+            .count(),
+        2
+    );
+    assert!(bench.has_request(Kind::Release));
+}
+
+#[test]
+fn answer_with_session_of_another_group_counts_for_its_sender() {
+    let mut bench = stopped(answered_leader());
+    let message = Message::LeaderHeard {
+        query: bench.now.sequence(),
+        ago: Duration::ZERO,
+    };
+    let other = SessionId::new("of another group");
+    bench.step(Event::Received {
+        at: bench.now,
+        from: voter(2).contact.unwrap().address,
+        received: Datagram::new(bench.now, &other, &ours().session, message),
+    });
+    assert_eq!(successor(&bench).as_deref(), Some("web2"));
 }
 
 #[test]
@@ -122,7 +153,7 @@ fn switchover_without_target_goes_to_standby_that_answers() {
     request_switchover(&mut bench, None);
     answer_roll_call(&mut bench, 3);
     assert!(bench.leads());
-    bench.advance(ms(100));
+    silence(&mut bench, ms(400), &[3]);
     bench.off();
     assert_eq!(successor(&bench).as_deref(), Some("web3"));
 }

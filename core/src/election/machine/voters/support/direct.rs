@@ -166,6 +166,7 @@ impl VoterSupport {
     ///
     /// A peer whose daemon has restarted during an outage of the store replies only to heartbeats.
     /// That is why one silent peer is not enough, and neither is a store that failed earlier.
+    /// Only candidates and witnesses count, because no other peer gets queries.
     pub(crate) fn is_deaf(&self, now: Timestamp, params: &Params) -> bool {
         let Some(last) = self.newest_answer() else {
             return false;
@@ -173,7 +174,10 @@ impl VoterSupport {
         let span = params.lease_params.direct().span();
         let heard_at = self.query_answered_at.map_or(last, |at| at.max(last));
         let together = Some(last.before(params.voter_timeout()));
-        let peers = self.known.iter().filter(|known| known.answered >= together);
+        let peers = self
+            .known
+            .iter()
+            .filter(|known| known.is_ready && known.answered >= together);
         let store_responded_at = self.min_index.map(|(_, came_at)| came_at);
         self.requested_at > Some(heard_at + span / 3)
             && self.may_not_receive(now, params)

@@ -109,13 +109,14 @@ impl VoterSupport {
             && silence.is_some_and(|silence| missed < silence && silence < PRESUMED_DEAD_FOR)
     }
 
-    /// Returns how long the host named `value` took for its last reply to a heartbeat.
-    pub(crate) fn round_trip_to(&self, value: &str) -> Duration {
-        let named = self.known.iter().filter(|known| known.host.value == value);
-        named
-            .map(|known| known.round_trip)
+    /// Returns when this leader sent the last heartbeat that the host named `value` has replied to,
+    /// and how long the reply took. Returns `None` if that host replies to only some datagrams.
+    pub(crate) fn last_prompt_reply(&self, value: &str) -> Option<(Timestamp, Duration)> {
+        self.known
+            .iter()
+            .filter(|known| known.host.value == value && known.voter != VoterKind::Sparse)
+            .filter_map(|known| Some((known.answered?, known.round_trip)))
             .max()
-            .unwrap_or_default()
     }
 
     /// Returns the names of the candidates and witnesses that have answered no heartbeat for
