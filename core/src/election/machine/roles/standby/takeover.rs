@@ -176,6 +176,13 @@ impl Standby {
         }
     }
 
+    /// Returns whether the read that precedes a fast takeover has been answered. Another read would
+    /// only delay the takeover.
+    pub(crate) fn is_ready_to_take_over(&self, core: &MachineContext) -> bool {
+        let held = self.held.as_ref();
+        held.is_some_and(|held| held.confirmed_at(core).is_some())
+    }
+
     /// Forces the lock to be read again before the next takeover attempt.
     pub(super) fn forget_holder_confirmation(&mut self) {
         if let Some(held) = &mut self.held {
