@@ -65,7 +65,7 @@ impl HistoryWriter {
             let _ = timeout(quiet * MAX_WAITS, until_quiet).await;
             let mut moves = Vec::new();
             let again = self.write(&mut moves).await;
-            if moves.iter().any(|(_, change)| change.cause.is_none()) {
+            if moves.iter().any(|(_, change)| change.lacks_reason()) {
                 // The cause of some leader change is still unknown. The previous leader writes it
                 // at about the same time as we write our takeover, so wait and read the history
                 // again.

@@ -9,7 +9,7 @@ use vip_core::election::call::FailureKind;
 use vip_core::election::health::Health;
 use vip_core::election::lock::{FORCED, LEAVING, LockState, VACANT};
 use vip_core::election::status::{Phase, Status, StepDownReason};
-use vip_store::history::{Event, MOVES, Move, PreviousEnd};
+use vip_store::history::{Event, MOVES, Move, PreviousEnd, SeenHolder, Takeover};
 
 use super::Histories;
 use crate::wording;
@@ -24,11 +24,13 @@ const CHECK_BLAME_WINDOW: Duration = Duration::from_secs(5);
 pub(crate) struct MoveObserver {
     /// The queue for history events. `None` in Patroni mode, which writes no history to the store.
     histories: Option<Arc<Histories>>,
-    /// The name of the most recent leader, and when it was first seen leading.
-    leader: Option<(String, SystemTime)>,
+    /// The most recent holder of the lock, or the leader in Patroni mode.
+    leader: Option<SeenHolder>,
+    /// The last holder's name in an abandoned lock, from the read of the lock until the next step.
+    abandoned_by: Option<String>,
     sign: PreviousEnd,
-    /// Whether this host has become leader, but its VIP is not up yet.
-    is_beginning: bool,
+    /// When this host became leader, for as long as its VIP is not up yet.
+    beginning_since: Option<SystemTime>,
     /// When the store took the lock away from this host, as by ending its session. Used to blame a
     /// health check that fails soon afterwards, and cleared once that is recorded.
     lost_at: Option<SystemTime>,
@@ -62,9 +64,7 @@ impl MoveObserver {
             LockState::Missing => PreviousEnd::Lost,
             LockState::Abandoned { value, .. } if value == FORCED => PreviousEnd::Forced,
             LockState::Abandoned { value, .. } => {
-                // The lock tells us which host led last, but not when. Use the Unix epoch as the
-                // time, so that any leader change in the stored history counts as more recent.
-                self.see_leader(value, SystemTime::UNIX_EPOCH);
+                self.abandoned_by = Some(value.clone());
                 PreviousEnd::Lost
             }
         });
@@ -73,9 +73,19 @@ impl MoveObserver {
     fn see_leader(&mut self, value: &str, at: SystemTime) {
         let name = value.strip_suffix(LEAVING).unwrap_or(value);
         if !["", VACANT].contains(&name)
-            && self.leader.as_ref().is_none_or(|(last, _)| last != name)
+            && self.leader.as_ref().is_none_or(|last| last.name != name)
         {
-            self.leader = Some((name.to_owned(), at));
+            self.leader = Some(seen(name, at, false));
+        }
+    }
+
+    /// Makes this `host` the most recent holder of the lock, and returns what it knows about the
+    /// previous one.
+    fn take_over(&mut self, host: &str, at: SystemTime, has_vip: bool) -> Takeover {
+        Takeover {
+            at,
+            after: self.leader.replace(seen(host, at, has_vip)),
+            previous_end: self.sign,
         }
     }
 
@@ -95,6 +105,20 @@ impl MoveObserver {
         };
         let record = |event| histories.record(group, host, event);
         let [led, leads] = [before, after].map(|status| matches!(status.phase, Phase::Leading(_)));
+        let step_down = after.step_down_reason.as_ref().filter(|_| led && !leads);
+        let mut ending = step_down.and_then(|reason| step_down_event(host, reason, self.request));
+        // This comes first, because the same step may already show the lock's next holder.
+        let failed_since = self.beginning_since.take_if(|_| !leads && !is_up);
+        if let Some(since) = failed_since {
+            let why = match ending.take() {
+                Some(Event::Ended(why)) => Some(why),
+                Some(_) | None => None,
+            };
+            record(Event::NeverBegan(self.take_over(host, since, false), why));
+        }
+        if let Some(name) = self.abandoned_by.take().filter(|_| !leads) {
+            self.see_leader(&name, at);
+        }
         if before.phase == Phase::Adopting && (leads || after.phase == Phase::Standby) {
             self.sign = self.sign.max(PreviousEnd::Adopted);
         }
@@ -105,6 +129,9 @@ impl MoveObserver {
         {
             self.see_leader(&holder.value, at);
             self.sign = PreviousEnd::None;
+        }
+        if let Some(leader) = self.leader.as_mut().filter(|_| after.holder.is_some()) {
+            leader.had_vip |= after.address_answers == Some(true);
         }
         if let Some((leader, silence)) = &after.deposed {
             self.sign = self.sign.max(PreviousEnd::Unreachable);
@@ -118,18 +145,12 @@ impl MoveObserver {
                 });
             }
         }
-        self.is_beginning |= leads && !led;
-        // Record that this host became leader once its VIP is up. If it steps down before the VIP
-        // is up, record it anyway, because the next leader's history entry will name this host as
-        // its predecessor.
-        if self.is_beginning && (is_up || !leads) {
-            (self.is_beginning, self.lost_at) = (false, None);
-            let (after, sign) = (self.leader.replace((host.to_owned(), at)), self.sign);
-            record(Event::Began {
-                at,
-                after,
-                previous_end: sign,
-            });
+        if leads && !led {
+            self.beginning_since = Some(at);
+        }
+        if self.beginning_since.take_if(|_| is_up).is_some() {
+            self.lost_at = None;
+            record(Event::Began(self.take_over(host, at, true)));
         }
         if led && !leads {
             self.sign = PreviousEnd::None;
@@ -141,12 +162,8 @@ impl MoveObserver {
                         | StepDownReason::Unlocked
                 )
             );
-            self.lost_at = is_lost.then_some(at);
-            after
-                .step_down_reason
-                .iter()
-                .filter_map(|step_down| step_down_event(host, step_down, self.request))
-                .for_each(record);
+            self.lost_at = (is_lost && failed_since.is_none()).then_some(at);
+            ending.into_iter().for_each(record);
         }
         if self
             .lost_at
@@ -162,18 +179,26 @@ impl MoveObserver {
     /// change, because it may have led for a long time.
     pub(crate) fn follow(&mut self, at: SystemTime, leader: Option<&str>) {
         let Some(to) = leader else { return };
-        if let Some((from, _)) = self.leader.take_if(|(last, _)| last != to) {
+        if let Some(from) = self.leader.take_if(|last| last.name != to) {
             if self.followed.len() == MOVES {
                 self.followed.remove(0);
             }
             self.followed.push(Move {
                 at: rfc3339(at),
-                from: Some(from),
+                from: Some(from.name),
                 to: to.to_owned(),
                 cause: Some("role change in Patroni".to_owned()),
             });
         }
-        self.leader.get_or_insert_with(|| (to.to_owned(), at));
+        self.leader.get_or_insert_with(|| seen(to, at, true));
+    }
+}
+
+fn seen(name: &str, since: SystemTime, had_vip: bool) -> SeenHolder {
+    SeenHolder {
+        name: name.to_owned(),
+        since,
+        had_vip,
     }
 }
 
@@ -224,9 +249,44 @@ fn failing_check(status: &Status) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use vip_core::election::cause::Cause;
+    use vip_core::election::lease::{Lease, LeaseParams};
+    use vip_core::election::time::Timestamp;
     use vip_store::explanation::Explanation;
 
     use super::*;
+
+    #[test]
+    fn host_that_steps_down_without_vip_records_only_how_it_got_and_lost_the_lock() {
+        let (histories, mut observer) = (Arc::default(), MoveObserver::default());
+        observer.report_to(&histories);
+        let time = |second| SystemTime::UNIX_EPOCH + Duration::from_secs(second);
+        let params = LeaseParams::managed(Duration::from_secs(3), Duration::from_secs(10));
+        let status = |phase| Status {
+            phase,
+            step_down_reason: Some(StepDownReason::LeaseExpired),
+            ..Status::default()
+        };
+        let standby = status(Phase::Standby);
+        let leading = status(Phase::Leading(Lease::new(params, Timestamp::ZERO)));
+
+        observer.see_lock(&LockState::Abandoned {
+            index: 7,
+            value: "b".to_owned(),
+            list: None,
+        });
+        observer.see_step(("db", "a"), time(1), &standby, &standby, false);
+        observer.see_step(("db", "a"), time(2), &standby, &leading, false);
+        observer.see_step(("db", "a"), time(3), &leading, &standby, false);
+
+        let takeover = Takeover {
+            at: time(2),
+            after: Some(seen("b", time(1), false)),
+            previous_end: PreviousEnd::Lost,
+        };
+        let why = "a could not confirm its lock in time".to_owned();
+        let events = vip_base::lock::lock(&histories.unwritten).pop_first();
+        assert_eq!(events.unwrap().1, [Event::NeverBegan(takeover, Some(why))]);
+    }
 
     #[test]
     fn history_quotes_output_of_health_command_but_not_of_consul_check() {

@@ -5,12 +5,19 @@
 //! stopped leading; the two writes may come in either order. If a third host has ended the session
 //! of an unresponsive leader, only that host knows the cause, and adds it. The history also lists
 //! when the group was paused.
+//!
+//! A move is always between hosts that had the VIP. A host that got only the lock is named in the
+//! next move's cause.
+
+mod reasons;
+mod record;
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use serde::{Deserialize, Serialize};
 use vip_base::calendar::{self, rfc3339};
 
+use self::reasons::Reasons;
 use crate::text::{cut, json, printable};
 use crate::urls::cut_urls;
 
@@ -32,12 +39,13 @@ const MAX_TEXT: usize = 400;
 
 const NO_REASON: &str = "unknown (the previous leader recorded no reason)";
 
-/// One entry of the history: a host has become the leader.
+/// One entry of the history: a host has become the leader, and has added the VIP.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Move {
     /// When the host became the leader, in RFC 3339 format and by that host's clock.
     pub at: String,
-    /// The previous leader, if known. It equals `to` if the same host has become the leader again.
+    /// The last host that had the VIP before, if known. It equals `to` if the same host has become
+    /// the leader again.
     pub from: Option<String>,
     pub to: String,
     /// Why the leader changed, as a sentence, if known.
@@ -50,13 +58,26 @@ impl Move {
         self.cause.as_deref().unwrap_or(NO_REASON)
     }
 
-    /// Returns whether this change of leader was a failover: the previous leader became
+    /// Returns whether the other hosts have yet to add to the cause, as far as the cause shows.
+    pub fn lacks_reason(&self) -> bool {
+        let reasons = self.reasons();
+        reasons.leader.is_none() || !reasons.interim.is_empty()
+    }
+
+    /// Returns whether this change of leader was a failover: a holder of the lock became
     /// unresponsive or lost the lock without a handover, and so has not logged the change itself.
     pub fn is_failover(&self) -> bool {
-        self.from.as_deref().is_some_and(|from| {
-            self.why().contains(&unreachable_cause(from))
-                || self.cause == PreviousEnd::Lost.cause(Some(from))
+        let Reasons { leader, interim } = self.reasons();
+        let leader = self.from.clone().map(|from| (from, leader));
+        leader.into_iter().chain(interim).any(|(host, why)| {
+            why.as_ref()
+                .is_some_and(|why| why.contains(&unreachable_cause(&host)))
+                || why == PreviousEnd::Lost.cause(Some(&host))
         })
+    }
+
+    fn reasons(&self) -> Reasons {
+        Reasons::parse(self.cause.as_deref())
     }
 }
 
@@ -87,12 +108,11 @@ impl PauseEvent {
 /// A leadership event that a host records in the group's history.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Event {
-    Began {
-        at: SystemTime,
-        /// The previous leader that this host observed, and when this host first saw it lead.
-        after: Option<(String, SystemTime)>,
-        previous_end: PreviousEnd,
-    },
+    /// The host has become the leader, and has added the VIP.
+    Began(Takeover),
+    /// The host got the lock, but stopped leading before it had added the VIP. Contains the reason,
+    /// if only this host knows it.
+    NeverBegan(Takeover, Option<String>),
     /// The host has stopped leading, for this reason.
     Ended(String),
     /// The host has stopped leading because it was drained. Who drained it is looked up in the
@@ -108,6 +128,26 @@ pub enum Event {
     },
     /// A pause has begun or ended. Whoever changes the pause's key records this.
     Pause(PauseEvent),
+}
+
+/// What a host has observed when it got the lock.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Takeover {
+    pub at: SystemTime,
+    /// The lock's previous holder.
+    pub after: Option<SeenHolder>,
+    pub previous_end: PreviousEnd,
+}
+
+/// A host that was seen to hold the lock.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SeenHolder {
+    pub name: String,
+    /// When the host was first seen to hold the lock.
+    pub since: SystemTime,
+    /// Whether the VIP was seen to be up while the host held the lock. It lets the first move of a
+    /// new or deleted history name the host.
+    pub had_vip: bool,
 }
 
 /// The users who requested a drain or a switchover, as recorded in the store.
@@ -143,10 +183,11 @@ impl PreviousEnd {
     fn cause(self, from: Option<&str>) -> Option<String> {
         Some(match (self, from) {
             (Self::Forced, _) => "forced by `vip-elector failover --force`".to_owned(),
-            (Self::None | Self::Lost, None) => "first leader on record".to_owned(),
             (Self::Unreachable, Some(from)) => unreachable_cause(from),
             (Self::Lost, Some(from)) => format!("{from} lost the lock without a handover"),
-            (Self::None | Self::Adopted | Self::Released | Self::Unreachable, _) => return None,
+            (Self::None | Self::Adopted | Self::Released | Self::Lost | Self::Unreachable, _) => {
+                return None;
+            }
         })
     }
 }
@@ -159,7 +200,8 @@ pub struct History {
     /// The beginnings and ends of pauses, oldest first.
     pub pauses: Vec<PauseEvent>,
     /// The name of the last leader and the reason why it stopped leading. They are kept here until
-    /// the next leader adds the change of leader to `moves`.
+    /// the next leader adds the change of leader to `moves`. The name is empty if no host is known
+    /// to have had the VIP.
     ended: Option<(String, Option<String>)>,
 }
 
@@ -203,7 +245,7 @@ impl History {
                 cause: cause.and_then(text),
             })
         });
-        Some(Self {
+        let mut history = Self {
             moves: moves.collect::<Option<_>>()?,
             pauses: Vec::from_iter(
                 newest_pauses(&wire.pauses)
@@ -213,7 +255,9 @@ impl History {
             ended: wire
                 .ended
                 .map(|(host, why)| (line(&host), why.as_deref().map(line))),
-        })
+        };
+        history.link_moves();
+        Some(history)
     }
 
     /// Serializes the history, dropping the oldest moves that do not fit. All histories of a
@@ -260,154 +304,13 @@ impl History {
     /// If `event` says that `host` became the leader, returns the history entry for that change of
     /// leader. Returns `None` if there is no such entry, or for any other event.
     pub fn move_of(&self, host: &str, event: &Event) -> Option<&Move> {
-        let Event::Began { at, .. } = event else {
+        let Event::Began(Takeover { at, .. }) = event else {
             return None;
         };
         let at = rfc3339(*at);
         self.moves
             .iter()
             .find(|moved| moved.to == host && moved.at == at)
-    }
-
-    /// Adds the events of a host, oldest first.
-    pub(crate) fn add(&mut self, host: &str, events: &[Event], requesters: &Requesters) {
-        // Skip the events that are already recorded: an earlier write may have succeeded although
-        // its response was lost.
-        let written = events
-            .iter()
-            .rposition(|event| self.move_of(host, event).is_some());
-        let mut events = events
-            .iter()
-            .skip(written.map_or(0, |position| position + 1))
-            .peekable();
-        while let Some(event) = events.next() {
-            match event {
-                Event::Began {
-                    at,
-                    after,
-                    previous_end,
-                } => {
-                    let at = rfc3339(*at);
-                    let successor = events.peek().and_then(|_| self.successor(host, &at));
-                    let slot = successor.unwrap_or(self.moves.len());
-                    self.begin(slot, host, at, after.as_ref(), *previous_end);
-                }
-                Event::Ended(why) => self.end(host, why),
-                Event::Drained => {
-                    let by = requesters.drain.iter().map(|by| format!(" by {by}"));
-                    self.end_as_planned(
-                        host,
-                        &format!("{host} was drained{}", String::from_iter(by)),
-                    );
-                }
-                Event::Switchover(request) => {
-                    let requester = requesters.switchover.iter();
-                    let requester = requester.filter(|(index, _)| Some(*index) == *request);
-                    let by = String::from_iter(requester.map(|(_, by)| format!(" by {by}")));
-                    self.end_as_planned(host, &format!("a switchover was requested{by}"));
-                }
-                Event::Deposed {
-                    leader,
-                    unreachable_since,
-                } => self.depose(leader, &rfc3339(*unreachable_since)),
-                Event::Pause(event) => {
-                    let event = event.sanitized();
-                    if !self.pauses.contains(&event) {
-                        self.pauses.push(event);
-                    }
-                }
-            }
-        }
-    }
-
-    /// Finds where to insert a change of leader that is reported late: `host` became the leader at
-    /// time `at`. Returns the position of the first newer entry, or `None` if the change belongs at
-    /// the end.
-    ///
-    /// The change is never placed before an entry in which the same host became the leader.
-    fn successor(&self, host: &str, at: &str) -> Option<usize> {
-        let moves = self.moves.iter().enumerate().rev();
-        let later = moves.take_while(|(_, moved)| moved.to != host && *moved.at > *at);
-        later.last().map(|(slot, _)| slot)
-    }
-
-    fn begin(
-        &mut self,
-        slot: usize,
-        host: &str,
-        at: String,
-        after: Option<&(String, SystemTime)>,
-        previous_end: PreviousEnd,
-    ) {
-        let last = self.moves[..slot].last();
-        if previous_end == PreviousEnd::Adopted && last.is_none_or(|moved| moved.to == host) {
-            return;
-        }
-        // Determine the previous leader from the history's last move or from the leader that this
-        // host last saw, whichever is newer. Either can be outdated: the Go implementation records
-        // no moves, and a partitioned host misses changes of leader.
-        let seen = after.filter(|(_, since)| last.is_none_or(|moved| moved.at <= rfc3339(*since)));
-        let from = seen
-            .map(|(name, _)| name)
-            .or(last.map(|moved| &moved.to))
-            .map(|name| line(name));
-        let mut cause = previous_end.cause(from.as_deref());
-        if let Some((leader, Some(why))) = self.ended.take_if(|_| slot == self.moves.len())
-            && Some(&leader) == from.as_ref()
-        {
-            extend(&mut cause, &why);
-        }
-        let to = host.to_owned();
-        self.moves.insert(
-            slot,
-            Move {
-                at,
-                from,
-                to,
-                cause,
-            },
-        );
-    }
-
-    /// Records that `leader` lost the leadership because it stopped responding at time `since`.
-    ///
-    /// This is added as the cause of the first history entry after `since` that names this host as
-    /// the previous leader. That need not be the latest entry, since the host may lead again by
-    /// now.
-    fn depose(&mut self, leader: &str, since: &str) {
-        let mut later = self.moves.iter_mut().filter(|moved| *moved.at > *since);
-        match later.find(|moved| moved.from.as_deref() == Some(leader)) {
-            Some(moved) => extend(&mut moved.cause, &unreachable_cause(leader)),
-            None => self.end(leader, &unreachable_cause(leader)),
-        }
-    }
-
-    /// Records that `host` handed over because of a drain or a switchover.
-    ///
-    /// First discards any reason that `self.ended` holds for this host. Such a reason is stale: it
-    /// dates from a time when the host was unresponsive, but remained the leader after all.
-    fn end_as_planned(&mut self, host: &str, why: &str) {
-        self.ended.take_if(|(leader, _)| leader == host);
-        self.end(host, why);
-    }
-
-    fn end(&mut self, host: &str, why: &str) {
-        let since = self
-            .moves
-            .iter_mut()
-            .rev()
-            .take_while(|moved| moved.to != host);
-        let cause = match since
-            .filter(|moved| moved.from.as_deref() == Some(host))
-            .last()
-        {
-            Some(next) => &mut next.cause,
-            None => {
-                self.ended.take_if(|(leader, _)| leader != host);
-                &mut self.ended.get_or_insert((host.to_owned(), None)).1
-            }
-        };
-        extend(cause, why);
     }
 }
 
@@ -417,14 +320,6 @@ fn newest_pauses(all: &[PauseEvent]) -> &[PauseEvent] {
 
 fn unreachable_cause(leader: &str) -> String {
     format!("{leader} fell silent")
-}
-
-fn extend(cause: &mut Option<String>, more: &str) {
-    *cause = Some(match cause.take() {
-        Some(known) if known.contains(&line(more)) => known,
-        Some(known) => line(&format!("{known}; {more}")),
-        None => line(more),
-    });
 }
 
 fn milliseconds(at: &str) -> Option<u64> {

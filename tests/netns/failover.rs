@@ -107,6 +107,7 @@ pub(crate) fn start(cluster: &mut Cluster, leader: &str, test: Test) -> Outcome 
 
 fn replaced(cluster: &mut Cluster, leader: &str, other: &str) -> Outcome {
     refused(cluster, other, &FORCE, "vip-elector switchover")?;
+    crate::history::moved(cluster, None, leader, "first leader")?;
     replace(cluster, &[leader, other])?;
     for host in [leader, other] {
         cluster.host(host)?.log().wait_for(COMMAND, 0, LIMIT)?;

@@ -19,6 +19,10 @@ type Test = fn(&mut Cluster, &str) -> TestResult;
 
 const LIMIT: Duration = Duration::from_secs(30);
 
+/// A hook that hangs while the file `hold` exists, and shows that by creating the file `held`.
+const HANGING_HOOK: &str =
+    "--before-leader=cd {directory}; while [ -e hold ]; do touch held; sleep 0.05; done";
+
 pub(crate) fn trials() -> Vec<Trial> {
     let two = |store, flags: &[&str]| {
         let program = site_daemon().args(flags.iter().copied());
@@ -30,7 +34,28 @@ pub(crate) fn trials() -> Vec<Trial> {
     };
     let sick = ["--health-command=test ! -e {directory}/sick"];
     let patient = two(Store::Consul, &[]).daemon(restartable());
-    let tests: [(&str, Setup, Test); 6] = [
+    let hook = ["--before-leader=test ! -e {directory}/broken"];
+    let tests: [(&str, Setup, Test); 10] = [
+        (
+            "history_omits_host_whose_before_leader_failed",
+            two(Store::Consul, &hook),
+            failed_hook,
+        ),
+        (
+            "on_etcd_history_omits_host_whose_before_leader_failed",
+            two(Store::Etcd, &hook),
+            failed_hook,
+        ),
+        (
+            "history_omits_successor_that_died_before_adding_vip",
+            two(Store::Consul, &[HANGING_HOOK]),
+            dead_successor,
+        ),
+        (
+            "on_etcd_history_omits_successor_that_died_before_adding_vip",
+            two(Store::Etcd, &[HANGING_HOOK]),
+            dead_successor,
+        ),
         (
             "history_records_cause_of_each_move",
             two(Store::Consul, &sick),
@@ -151,6 +176,36 @@ fn causes(cluster: &mut Cluster, a: &str) -> TestResult {
     until_direct(cluster)?;
     cluster.kill_daemon(a)?;
     moved(cluster, Some(a), b, &format!("{a} fell silent")).map(drop)
+}
+
+/// Waits until the history says that `host` got the VIP back because of `cause`, and asserts that
+/// no move names another host.
+fn assert_only_holder(cluster: &Cluster, host: &str, cause: &str) -> TestResult {
+    let moves = moved(cluster, Some(host), host, cause)?;
+    assert!(moves.iter().all(|entry| entry["to"] == host), "{moves:?}");
+    Ok(())
+}
+
+fn failed_hook(cluster: &mut Cluster, a: &str) -> TestResult {
+    let b = &other(cluster, a)?;
+    moved(cluster, None, a, "first leader")?;
+    std::fs::write(cluster.host(b)?.directory().join("broken"), "")?;
+    cluster.switch_over(b)?;
+    assert_only_holder(cluster, a, &format!("was requested; {b} got the lock"))?;
+    assert_only_holder(cluster, a, "before-leader failed: exited with status 1")
+}
+
+fn dead_successor(cluster: &mut Cluster, a: &str) -> TestResult {
+    let b = &other(cluster, a)?;
+    moved(cluster, None, a, "first leader")?;
+    let directory = cluster.host(b)?.directory().to_owned();
+    std::fs::write(directory.join("hold"), "")?;
+    cluster.switch_over(b)?;
+    until("the successor's hook to run", LIMIT, || {
+        std::fs::metadata(directory.join("held")).map_err(|error| error.to_string())
+    })?;
+    cluster.kill_daemon(b)?;
+    assert_only_holder(cluster, a, &format!("was requested; {b} got the lock"))
 }
 
 fn outlasts(cluster: &mut Cluster, a: &str) -> TestResult {

@@ -4,13 +4,21 @@ fn time(second: u64) -> SystemTime {
     UNIX_EPOCH + Duration::from_millis(1_800_000_000_123 + 1000 * second)
 }
 
-fn began(second: u64, after: Option<&str>, sign: PreviousEnd) -> Event {
-    let after = after.map(|host| (host.to_owned(), time(second - 1)));
-    Event::Began {
+fn takeover(second: u64, after: Option<&str>, previous_end: PreviousEnd) -> Takeover {
+    let after = after.map(|host| SeenHolder {
+        name: host.to_owned(),
+        since: time(second - 1),
+        had_vip: false,
+    });
+    Takeover {
         at: time(second),
         after,
-        previous_end: sign,
+        previous_end,
     }
+}
+
+fn began(second: u64, after: Option<&str>, sign: PreviousEnd) -> Event {
+    Event::Began(takeover(second, after, sign))
 }
 
 fn ended(why: &str) -> Event {
@@ -30,15 +38,151 @@ fn after(writes: &[(&str, &[Event])]) -> Vec<String> {
         history.add(host, events, &Requesters::default());
         history = History::parse(&history.to_bytes(1)).unwrap();
     }
-    let said = |moved: &Move| {
-        format!(
-            "{}>{} {}",
-            moved.from.as_ref().unwrap(),
-            moved.to,
-            moved.cause.as_deref().unwrap_or("?")
-        )
+    described(&history).split_off(1)
+}
+
+/// Returns the moves as text, with the words about an interim holder shortened.
+fn described(history: &History) -> Vec<String> {
+    let describe = |moved: &Move| {
+        let from = moved.from.as_deref().unwrap_or("-");
+        let cause = moved.cause.as_deref().unwrap_or("?");
+        let cause = cause.replace(
+            "got the lock but is not known to have had the VIP",
+            "locked",
+        );
+        format!("{from}>{} {cause}", moved.to)
     };
-    history.moves[1..].iter().map(said).collect()
+    history.moves.iter().map(describe).collect()
+}
+
+/// Asserts that three hosts' `writes` give the `expected` moves in every order.
+#[track_caller]
+fn assert_in_any_order(writes: [(&str, &[Event]); 3], expected: &[&str]) {
+    for order in [
+        [0, 1, 2],
+        [0, 2, 1],
+        [1, 0, 2],
+        [1, 2, 0],
+        [2, 0, 1],
+        [2, 1, 0],
+    ] {
+        assert_eq!(
+            after(&order.map(|position| writes[position])),
+            expected,
+            "{order:?}"
+        );
+    }
+}
+
+#[test]
+fn successor_that_died_without_vip_is_named_only_in_cause() {
+    assert_in_any_order(
+        [
+            ("a", &[ended("ill")]),
+            ("w", &[deposed("b", 6)]),
+            ("c", &[began(9, Some("b"), PreviousEnd::Released)]),
+        ],
+        &["a>c ill; b locked; b fell silent"],
+    );
+}
+
+#[test]
+fn host_that_failed_to_add_vip_is_named_only_in_cause() {
+    let failed = takeover(5, Some("a"), PreviousEnd::Unreachable);
+    assert_in_any_order(
+        [
+            ("w", &[deposed("a", 3)]),
+            (
+                "b",
+                &[Event::NeverBegan(failed, Some("hook failed".to_owned()))],
+            ),
+            ("c", &[began(9, Some("b"), PreviousEnd::None)]),
+        ],
+        &["a>c a fell silent; b locked; hook failed"],
+    );
+}
+
+#[test]
+fn brief_leader_gets_its_own_move_in_any_write_order() {
+    assert_in_any_order(
+        [
+            ("a", &[ended("ill")]),
+            (
+                "b",
+                &[began(5, Some("a"), PreviousEnd::None), ended("stopped")],
+            ),
+            ("c", &[began(9, Some("b"), PreviousEnd::None)]),
+        ],
+        &["a>b ill", "b>c stopped"],
+    );
+    assert_in_any_order(
+        [
+            ("a", &[ended("ill")]),
+            ("b", &[began(5, Some("a"), PreviousEnd::None)]),
+            ("c", &[began(9, Some("b"), PreviousEnd::Unreachable)]),
+        ],
+        &["a>b ill", "b>c b fell silent"],
+    );
+}
+
+#[test]
+fn first_move_names_previous_holder_only_if_it_is_known_to_have_had_vip() {
+    let first = |writes: &[(&str, &Event)]| {
+        let mut history = History::default();
+        for (host, event) in writes {
+            history.add(host, &[(*event).clone()], &Requesters::default());
+        }
+        described(&history)
+    };
+    let mut seen = takeover(5, Some("a"), PreviousEnd::Unreachable);
+    let (old, new) = (("a", &ended("ill")), ("b", &Event::Began(seen.clone())));
+    assert_eq!(
+        first(&[new]),
+        ["->b first leader on record; a locked; a fell silent"]
+    );
+    assert_eq!(first(&[old, new]), ["a>b a fell silent; ill"]);
+    assert_eq!(first(&[new, old]), ["a>b a fell silent; ill"]);
+    seen.after.as_mut().unwrap().had_vip = true;
+    let (witness, new) = (("w", &deposed("a", 4)), ("b", &Event::Began(seen)));
+    assert_eq!(first(&[new]), ["a>b a fell silent"]);
+    assert_eq!(first(&[witness, new]), ["a>b a fell silent"]);
+
+    let mut history = History::default();
+    history.add("b", std::slice::from_ref(new.1), &Requesters::default());
+    let late = [began(1, None, PreviousEnd::Lost), ended("cut off")];
+    history.add("a", &late, &Requesters::default());
+    assert_eq!(
+        described(&history),
+        ["->a first leader on record", "a>b a fell silent; cut off"]
+    );
+}
+
+#[test]
+fn moves_written_by_version_0_9_are_linked_to_hosts_that_had_vip() {
+    let read = |moves: &str| {
+        let texts = r#"["a","b","c","b fell silent",
+            "ill; b got the lock but is not known to have had the VIP; b fell silent"]"#;
+        let stored = format!(r#"{{"texts":{texts},"moves":[[1,null,0,null],{moves}]}}"#);
+        described(&History::parse(stored.as_bytes()).unwrap()).split_off(1)
+    };
+    assert_eq!(read("[9,1,2,3]"), ["a>c b locked; b fell silent"]);
+    // Version 0.9 inserts a late move without correcting the next one.
+    assert_eq!(
+        read("[5,0,1,null],[9,0,2,4]"),
+        ["a>b ill", "b>c b fell silent"]
+    );
+}
+
+#[test]
+fn cause_collected_by_witness_of_version_0_9_is_attached_to_interim_holder() {
+    let stored = br#"{"texts":["a"],"moves":[[1,null,0,null]],"ended":["b","b fell silent"]}"#;
+    let mut history = History::parse(stored).unwrap();
+    history.add(
+        "a",
+        &[began(9, Some("b"), PreviousEnd::Released)],
+        &Requesters::default(),
+    );
+    assert_eq!(described(&history)[1], "a>a b locked; b fell silent");
 }
 
 #[test]
@@ -104,6 +248,13 @@ fn move_is_failover_only_if_previous_leader_failed() {
         (Some("a"), Some("a lost the lock without a handover"), true),
         (Some("a"), Some("a was drained"), false),
         (Some("a"), None, false),
+        (
+            Some("a"),
+            Some(
+                "a was drained; c got the lock but is not known to have had the VIP; c fell silent",
+            ),
+            true,
+        ),
         (None, Some("first leader on record"), false),
     ] {
         let moved = Move {
@@ -117,12 +268,12 @@ fn move_is_failover_only_if_previous_leader_failed() {
 }
 
 #[test]
-fn step_down_reason_is_not_attached_to_unrelated_move() {
+fn step_down_reason_is_attached_only_to_next_move() {
     let back = [ended("ill"), began(5, Some("old"), PreviousEnd::None)];
     let next = [began(9, Some("a"), PreviousEnd::Unreachable)];
     assert_eq!(
         after(&[("a", &back), ("b", &next)]),
-        ["old>a ?", "a>b a fell silent"]
+        ["a>a ill; old locked", "a>b a fell silent"]
     );
 }
 
