@@ -80,3 +80,45 @@ jobs:
           name: packages-${{ matrix.arch }}
           path: target/packages
           if-no-files-found: error
+
+  release:
+    needs: packages
+    runs-on: ubuntu-24.04
+    timeout-minutes: 15
+    # This is the only job that may write to the repository, and it builds nothing.
+    permissions:
+      contents: write
+    steps:
+      - uses: actions/checkout@v6
+        with:
+          persist-credentials: false
+      - uses: actions/download-artifact@v7
+        with:
+          pattern: packages-*
+          merge-multiple: true
+          path: assets
+      - name: Write the checksums
+        working-directory: assets
+        run: sha256sum -- *.deb *.rpm >SHA256SUMS
+      - name: Take the release notes from the changelog
+        run: |
+          # Relative links would not work on the release's page, so point them at the tag's files.
+          files=$GITHUB_SERVER_URL/$GITHUB_REPOSITORY/blob/$GITHUB_REF_NAME
+          awk -v version="${GITHUB_REF_NAME#v}" '/^## / { found = ($2 == version); next } found' CHANGELOG.md |
+            sed -E -e 's|\]\(#|](CHANGELOG.md#|g' -e "s|\]\(([^):]+)\)|]($files/\1)|g" >notes.md
+          if ! grep -q . notes.md; then
+            echo "CHANGELOG.md has no section for ${GITHUB_REF_NAME#v}" >&2
+            exit 1
+          fi
+      - name: Publish the release
+        env:
+          GH_TOKEN: ${{ github.token }}
+        run: |
+          # The release already exists if the tag was created on GitHub's page for new releases.
+          if gh release view "$GITHUB_REF_NAME" >/dev/null 2>&1; then
+            gh release upload "$GITHUB_REF_NAME" --clobber assets/*
+            gh release edit "$GITHUB_REF_NAME" --notes-file notes.md
+          else
+            gh release create "$GITHUB_REF_NAME" --verify-tag --title "vip-elector ${GITHUB_REF_NAME#v}" \
+              --notes-file notes.md assets/*
+          fi
