@@ -1,10 +1,10 @@
 //! Applier: the store-specific parts of messages, such as the store's name and the commands to
 //! suggest.
 //!
-//! A process uses one store at a time, and a reload cannot change it. So the wording is a global
-//! that is set when the configuration is read, rather than a parameter of every function that
-//! builds a message. The election never depends on it. The verdict and `doctor` receive it as an
-//! explicit input.
+//! The wording is a global that is set when a configuration is read, rather than a parameter of
+//! every function that builds a message. A daemon uses one store, which a reload cannot change, but
+//! a command such as `status` sets the wording again for each daemon that it handles. The election
+//! never depends on the wording. The verdict and `doctor` receive it as an explicit input.
 
 use std::cell::Cell;
 use std::sync::Mutex;

@@ -152,7 +152,7 @@ impl<S: Admin> Operator<'_, S> {
             .await
         {
             Ok(()) => Ok(true),
-            // An ACL policy from an older version does not allow this key.
+            // The token may not write this key, so the caller writes one key per group instead.
             Err(failure) if failure.kind == FailureKind::Denied => Ok(false),
             Err(failure) => Err(Error::of_drain(failure)
                 .and("the drain may have been applied anyway; check with `vip-elector status`")),

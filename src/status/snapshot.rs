@@ -1,7 +1,8 @@
 //! Pure: a snapshot of one group's state, from which all status output is derived.
 //!
-//! The group's driver is the only writer. Readers must borrow a snapshot only for as long as it
-//! takes to copy what they need, because that blocks the driver.
+//! The group's driver writes the snapshot while the group runs. The code in `daemon` also writes it
+//! when it starts or restarts the group, or when the group fails. Readers must borrow a snapshot
+//! only for as long as it takes to copy what they need, because that blocks the writers.
 
 mod addresses;
 mod follow;
