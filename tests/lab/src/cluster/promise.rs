@@ -1,4 +1,6 @@
 //! Driver: detects split brain, that is, more than one host answering for the same VIP.
+//!
+//! A group's additional `addresses` are not watched.
 
 use std::net::IpAddr;
 use std::ops::Range;

@@ -12,7 +12,8 @@ pub(super) const RECEIVER: [u8; 6] = [0x01, 0x80, 0xc2, 0x00, 0x00, 0x0e];
 /// The source MAC address of the echo requests.
 const SENDER: [u8; 6] = [0x02, 0x77, 0x00, 0x00, 0x00, 0x99];
 
-/// The source IP addresses of the echo requests. No machine has them.
+/// The source IP addresses of the echo requests. No machine has them. A test that sets up a
+/// firewall must let them through.
 pub(super) const SENDER_V4: Ipv4Addr = Ipv4Addr::new(10, 77, 0, 99);
 pub(super) const SENDER_V6: Ipv6Addr = Ipv6Addr::new(0xfd00, 0x77, 0, 0, 0, 0, 0, 0x99);
 
