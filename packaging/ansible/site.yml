@@ -1,6 +1,36 @@
 # Installs vip-elector and etcd on Debian or Ubuntu, joins each machine for which `vip-elector init`
 # wrote a .join file, and deploys the VIP config files in addresses/. See "Set up with Ansible" in
-# docs/setup.md for the steps and the variables.
+# docs/setup.md for the first run.
+#
+# To add or change a VIP, edit addresses/vip.yml and run the playbook again; `--check --diff` shows
+# what it would do. Settings for a single host go into addresses/local/HOST/vip.yml.
+#
+# The playbook validates the files, and then reloads or restarts the affected daemons one machine at
+# a time, the leader last. It stops if a reloaded host is unable to take the VIP. If a daemon
+# refuses the reload, the playbook stops too, and restores that machine's previous files. After a
+# failure or an interruption, fix the cause and run the playbook again. It never starts a service
+# that you have disabled or masked. It deletes each .join file after using it.
+#
+# Set these variables in group_vars or with --extra-vars:
+#
+#   retire_ips
+#     VIPs that you have taken out of a file. The playbook marks them as removed, so that no host
+#     adds them again. For an IP address that no group knows, it only prints a note. To allow a VIP
+#     again, run `sudo vip-elector resume --ip ADDRESS`; the playbook never does that.
+#   remove_addresses
+#     The names, such as `api`, of files that you have deleted from the directory. The playbook
+#     marks all their VIPs as removed, stops their services and deletes their files.
+#   join_folder (default: .)
+#     The directory with the .join files from `init --update`, for example for a replaced or added
+#     host. Set it only for that run.
+#   address_folder (default: addresses)
+#     The directory with the VIPs' files. If the default directory does not exist, the files on the
+#     machines are left unchanged.
+#   package_file (default: vip-elector.deb)
+#     The package to install; a newer one upgrades the machines. The play fails if the new version
+#     rejects a daemon's configuration, or if a running daemon is older than 0.9.
+#   etcd_packages (default: [etcd-server])
+#     Set this to [] if you install etcd yourself.
 - name: Set up the machines
   hosts: vip_elector
   become: true

@@ -139,7 +139,8 @@ impl HostLocks {
     }
 
     /// Returns whether no other process, of any user, has locked `address`. Always false for a
-    /// link-local address, whose lock depends on the interface.
+    /// link-local address, whose lock depends on the interface. So a daemon never unmutes a
+    /// link-local VIP that a killed daemon has left, and that is no longer configured.
     pub(super) fn is_free(&self, address: IpAddr) -> bool {
         let mut other = part(libc::F_WRLCK, range_start(&address.to_string()), RANGE_SIZE);
         !matches!(address, IpAddr::V6(v6) if v6.is_unicast_link_local())

@@ -5,6 +5,8 @@
 //! in `held` but not in `live` is muted: on every interface except `lo`, this host neither accepts
 //! packets for it nor sends packets from it, whether by a socket or by NAT. Packets that are
 //! forwarded unchanged still pass, so it is harmless if a dead process leaves a VIP muted forever.
+//! The host's own programs, and machines that use it as a bridge or router, can still reach the VIP
+//! on the new leader, unless those machines rely on this host's proxy ARP.
 //! The `inet` family is avoided, because administrators keep and save their own rules there.
 //!
 //! ```text

@@ -168,7 +168,8 @@ fn on_own_threads<I: Sync, T: Send>(items: &[I], work: &(impl Fn(&I) -> T + Sync
 /// Runs the health check under the same conditions as the process with the ID `daemon`.
 ///
 /// This normally drops the calling thread's capabilities, unless they are needed to switch to the
-/// daemon's user. It may also move the thread into the daemon's mount namespace.
+/// daemon's user. It may also move the thread into the daemon's mount namespace. The system call
+/// filter of the daemon's unit is not applied.
 fn try_as_daemon(
     probe: &Probe,
     tls: &HealthTls,
