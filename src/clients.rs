@@ -12,6 +12,11 @@
 //! A single worker thread does all of this. The elections and VIP tasks notify it, but never wait
 //! for it, and split-brain protection does not depend on it. A live connection is never harmed,
 //! whatever a list contains.
+//!
+//! Only TCP connections that end on this host, or that it forwards by DNAT, are listed. Clients of
+//! UDP, QUIC or IPVS get no reset. The old leader cannot close sockets inside containers, and a
+//! server may not notice a closed socket at once: PostgreSQL finishes a running query unless
+//! `client_connection_check_interval` is set.
 
 mod address;
 mod worker;

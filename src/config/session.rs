@@ -53,6 +53,10 @@ impl Session {
     /// without waiting for the leader's session to end. It applies if this host cannot block its
     /// VIP with nftables. It also applies whenever the leader has no list in the store that allows
     /// standbys to do a fast takeover.
+    ///
+    /// A host whose own settings rule out the fast takeover, such as `kernel-lease: off` or a long
+    /// `peer-interval`, keeps a configured lock-delay below 3 s, unless it needs the nftables fence
+    /// and lacks it.
     pub(crate) fn long_lock_delay(&self) -> Duration {
         self.lock_delay.max(LOCK_DELAY_MANAGED)
     }

@@ -4,6 +4,11 @@
 //! Inside the daemon's sandbox, `systemctl` cannot reach systemd, so `vip-elector-is-active.socket`
 //! runs it for us. If that socket is missing, we run `systemctl` directly. If that fails too, we
 //! only check whether the service has been started.
+//!
+//! That last check is less accurate: a service that is starting or stopping passes, a wrapper
+//! passes without its services, and a unit that is named by an alias never passes.
+//!
+//! Each query starts a process, so `health-interval` should stay near its default.
 
 mod systemctl;
 pub(crate) mod wrapper;

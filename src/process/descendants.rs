@@ -4,6 +4,8 @@
 //! job control move their children to other groups. Descendants are found in `/proc`, by their
 //! parent or, if that has exited, by a variable that they have inherited. They are stopped before
 //! any is killed, so that none can fork or lose its parent during the search.
+//!
+//! A process escapes only if it has lost its parent, its process group and that variable.
 
 use std::collections::BTreeSet;
 use std::hash::{BuildHasher, RandomState};

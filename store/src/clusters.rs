@@ -3,6 +3,9 @@
 //!
 //! A server that was reinstalled as a separate cluster knows nothing about the current leader, and
 //! would grant the lock to a second host.
+//!
+//! The check has two gaps. If only the wrong cluster responds within `FIRST_WAIT` of the start, it
+//! is used until the other endpoints respond. And a single Consul endpoint is not checked at all.
 
 mod votes;
 

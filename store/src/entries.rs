@@ -17,6 +17,9 @@
 //! <trigger key>/voters                       the hosts that extend the leader's lease, as JSON
 //! vip-elector/drain/<trigger value>          the host must not lead in any group
 //! ```
+//!
+//! `switchover-by` applies only to a request that was written in the same transaction. It is
+//! omitted if the operator may not write it.
 
 pub mod pause;
 
@@ -55,6 +58,10 @@ const MAX_ENTRY: usize = 1024;
 
 /// How many bytes of an entry the VIPs may take. Every reader, including 0.9, ignores a candidate
 /// whose entry is longer than [`MAX_ENTRY`].
+///
+/// That is always enough for 33 IPv4 or 14 IPv6 VIPs. In a larger group, a standby may be unable to
+/// compare its VIPs with the leader's. It may then overlook that a VIP is new, and a standby with
+/// the old VIPs is not certain to take over first.
 const MAX_VIPS: usize = 600;
 
 /// The maximum size of the `voters` key that is read, in bytes. It fits [`MAX_CANDIDATES`] hosts

@@ -4,6 +4,9 @@
 //! Any local user can lock any range of that file, so a lock alone proves nothing. A lock is
 //! honoured only if its holder runs as a trusted user, and owns the Unix socket whose number is
 //! encoded in the lock's length.
+//!
+//! A system user is trusted if it has `CAP_NET_ADMIN`, which it can also get in a user namespace of
+//! its own. The daemon cannot see that difference, because its unit hides other users' processes.
 
 use std::fs::{self, File};
 use std::io;

@@ -264,6 +264,8 @@ struct WireService<'a> {
 #[serde(rename_all = "kebab-case")]
 struct WireMeta<'a> {
     since: &'a str,
+    /// Why the host cannot lead. It never includes the output of a check or hook, because more
+    /// users can usually read a service's metadata than the keys below the trigger key.
     #[serde(skip_serializing_if = "Option::is_none")]
     why: Option<String>,
     /// The machine-readable codes for why the host cannot lead. They are joined with spaces,

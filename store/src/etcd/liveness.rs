@@ -3,6 +3,9 @@
 //! A session that is bound to the check is an etcd lease with the check's TTL, and passing the
 //! check means renewing that lease. The daemon publishes its status in a key with a separate lease
 //! of the same TTL, because a host may have no session.
+//!
+//! The check's TTL is `liveness-ttl`, rounded up to whole seconds; etcd normally grants at least
+//! 2 s. A session has the option `ttl` instead if that is shorter, or if `liveness-ttl` is `0s`.
 
 use std::collections::BTreeMap;
 use std::sync::Mutex;

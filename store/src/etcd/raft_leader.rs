@@ -3,6 +3,9 @@
 //! A member's status normally names the leader. Some versions restrict the status call to root
 //! (<https://github.com/etcd-io/etcd/issues/21663>); the leader is then found from each endpoint's
 //! metrics.
+//!
+//! That fails if `/metrics` is unreachable, as behind a proxy or with `--listen-client-http-urls`.
+//! The host with the VIP may then rely on a voter that shares a machine with the raft leader.
 
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Mutex;

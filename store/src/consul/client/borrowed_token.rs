@@ -7,6 +7,9 @@
 //!
 //! The choice is made before the first request, because Consul silently hides sessions, checks and
 //! entries from a token that lacks permissions. The choice is made again after a denied request.
+//!
+//! Testing the tokens leaves a harmless `Invalid Session TTL` or `Permission denied` in the agent's
+//! log.
 
 use std::sync::Arc;
 use std::time::Duration;
