@@ -75,6 +75,7 @@ pub(crate) fn trials() -> Vec<Trial> {
             hosts.open_cloud()?;
             hosts.follow("A floating IP in a cloud")
         }),
+        trial("webhook_is_told_the_new_leader", None, webhook),
         trial("groups_are_spread_by_priority_or_evenly", None, |hosts| {
             let blocks = hosts.blocks("Groups spread over the hosts")?;
             let (set_up, rebalance) = blocks.split_at(blocks.len() - 2);
@@ -163,6 +164,27 @@ fn dns(hosts: &Hosts) -> Outcome {
     hosts.shows("web2", "ip -brief address", "...192.168.227.200...")?;
     assert!(hosts.run("client", &ask(200)).is_err());
     Ok(())
+}
+
+fn webhook(hosts: &Hosts) -> Outcome {
+    hosts.everywhere("echo 127.0.0.1 chat.example >>/etc/hosts")?;
+    // The second block is the variant for mail, which is only a part of the script.
+    let blocks = hosts.blocks("A message when the VIP moves")?;
+    hosts.run_blocks(&blocks[..1])?;
+    // The hook must succeed even while the webhook is unreachable.
+    hosts.shows("web1", "notify-vip", "curl: (7) ...")?;
+    hosts.open_cloud()?;
+    hosts.shows(
+        "web1",
+        "vip-elector switchover web1 || true; vip-elector status",
+        "...web1 leads for ... web2 standby ...",
+    )?;
+    hosts.run("web1", "vip-elector switchover web2")?;
+    hosts.shows(
+        "web1",
+        "curl --silent http://chat.example/webhook",
+        r#"{"text": "192.168.227.200 is now on web2"}"#,
+    )
 }
 
 /// Debian's configuration, without the root zone's key, which unbound would try to renew.
@@ -277,7 +299,8 @@ impl Hosts {
     }
 
     /// Starts a mock cloud API on each host's loopback interface. The API tracks which host the
-    /// floating IP is assigned to, and fails two of every three reassignments.
+    /// floating IP is assigned to, and fails two of every three reassignments. It also serves as a
+    /// webhook: after a POST, it responds with the body of that POST.
     pub(crate) fn open_cloud(&self) -> Outcome {
         let owner = Arc::new(Mutex::new((0, String::new())));
         for machine in &self.machines {
@@ -402,7 +425,7 @@ pub(crate) fn blocks_in(text: &str) -> Vec<String> {
 }
 
 /// Serves one request to the mock cloud API. `cloud` holds the number of reassignment attempts so
-/// far, and the current owner of the IP.
+/// far, and the last accepted request body: the current owner of the IP, or a webhook's message.
 fn answer(client: TcpStream, cloud: &Mutex<(u32, String)>) -> io::Result<()> {
     let mut request = BufReader::new(&client);
     let (mut head, mut length) = (String::new(), 0);
@@ -420,6 +443,8 @@ fn answer(client: TcpStream, cloud: &Mutex<(u32, String)>) -> io::Result<()> {
         if !cloud.0.is_multiple_of(3) {
             return (&client).write_all(b"HTTP/1.0 503 Try again\r\n\r\n");
         }
+    }
+    if !body.is_empty() {
         cloud.1 = String::from_utf8_lossy(&body).into_owned();
     }
     write!(&client, "HTTP/1.0 200 OK\r\n\r\n{}", cloud.1)
