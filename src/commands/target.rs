@@ -37,7 +37,8 @@ pub(super) enum Purpose {
 pub(super) struct Target {
     /// The configuration, with only the groups whose files are valid.
     pub(super) config: Config,
-    /// The errors in config files that were skipped when `config` was loaded.
+    /// The errors in config files that were skipped when `config` was loaded. A command that should
+    /// change all groups then exits with 1, because it has missed some.
     pub(super) config_errors: Option<Problems>,
     /// A warning that the daemon would fail to restart with its config files as they are now.
     pub(super) invalid_file: Option<Reason>,

@@ -1,5 +1,19 @@
 //! The daemon's periodic checks for problems that would prevent a failover. Each check publishes its
 //! findings in the status registry.
+//!
+//! The verdict is `ready` only while all of these checks pass. They notice a fault within these
+//! times:
+//!
+//! - 12 s, or more with many VIPs: the VIP answers each standby's ARP or NDP request, from the
+//!   leader's MAC address.
+//! - 12 s: the firewalls of the leader and the standbys treat `service-port`, or else
+//!   `health-port`, in the same way.
+//! - 8 s: the last runs of `before-leader`, `on-leader` and `on-address` succeeded, and their
+//!   programs exist on the standbys.
+//! - 25 s, or 40 s while all members are slow: each etcd member commits within 150 ms (500 ms if it
+//!   is not the private etcd), and reaches the other members.
+//! - 17 s: the daemon would accept its configuration files at a restart.
+//! - 15 s: no certificate is about to expire.
 
 pub(crate) mod certificates;
 mod companion;

@@ -3,6 +3,11 @@
 //! With one group, the drain is stored below that group's trigger key. With several groups, a
 //! single host-wide key is used. If the daemon ignores that key or the token may not write it, one
 //! key is written per group instead.
+//!
+//! Of two simultaneous drains of the last two hosts, at least one is refused. With several groups,
+//! that needs the host-wide key, and works for up to 64 hosts, the limit of one transaction. A
+//! command that falls back to one key per group cannot notice the other drain, and its keys do not
+//! cover groups that are added later.
 
 mod messages;
 mod needed;

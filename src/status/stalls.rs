@@ -1,4 +1,7 @@
 //! Pure: tracks the longest recent scheduling delay of a group's event loop.
+//!
+//! A standby may miss the first second of a stall. No host can measure a stall during which its
+//! clocks stopped.
 
 use std::time::Duration;
 

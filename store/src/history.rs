@@ -31,7 +31,8 @@ const PAUSE_EVENTS: usize = 20;
 const MAX_BYTES: usize = 16 * 1024;
 
 /// The total size limit for the histories of all groups of a process, in bytes. Consul resends all
-/// of them to every host whenever a lock changes.
+/// of them to every host whenever a lock changes. With more than about 40 groups, each keeps fewer
+/// than [`MOVES`] moves, and with more than about 150, no pauses.
 const SHARED_BYTES: usize = 64 * 1024;
 
 /// The longest name or cause, in characters.

@@ -1,4 +1,8 @@
 //! Pure: renders the metrics with one series per group.
+//!
+//! `vip_elector_missing_hosts` leaves out drained hosts, and includes unhealthy ones if the daemon
+//! does not manage the VIP. On Hetzner, `vip_elector_address_held` says whether Hetzner has
+//! confirmed the route to this host.
 
 use std::fmt::Display;
 

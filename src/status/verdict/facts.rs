@@ -342,7 +342,8 @@ fn published_address(entries: &GroupRead, host: &str) -> Option<IpAddr> {
 
 impl HostReport {
     /// The age in seconds at which a host rewrites its report in the store even if nothing has
-    /// changed. Other hosts consider a report stale after `OUTDATED` seconds.
+    /// changed. Other hosts consider a report stale after `OUTDATED` seconds, by their own clocks.
+    /// So a host whose clock is 75 s behind can make their verdict `Unknown`.
     pub(crate) const RENEWED: u64 = 60;
     pub(crate) const OUTDATED: u64 = 150;
 

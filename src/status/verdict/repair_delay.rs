@@ -3,6 +3,7 @@
 //! For a few seconds, a stall, a reboot or a handover looks like a blocked port, a broken
 //! cable or a dead machine. The verdict reports the symptom at once. It adds the repair advice only
 //! after this host's daemon has seen the same kind of problem at every check for a while.
+//! There is no delay in `doctor`, in Patroni mode, or with more than 100 groups.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

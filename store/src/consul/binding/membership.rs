@@ -76,6 +76,8 @@ impl ConsulGroup {
             lock_delay: self.settings.session_lock_delay,
             node: home.as_deref(),
             checks: &checks,
+            // If the hosts vouch for each other, keep the key, so that the leader can take its lock
+            // again. Otherwise delete it, or vip-manager would keep a dead daemon's VIP.
             keys: match self.settings.machine {
                 Some(_) => KeysAtEnd::Release,
                 None => KeysAtEnd::Delete,
