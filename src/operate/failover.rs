@@ -3,6 +3,8 @@
 //!
 //! The command first probes the old leader and the VIP. Unanswered probes do not prove that the
 //! machine is off; they only catch operator mistakes that are visible from this host.
+//!
+//! A restored store may no longer say which host led. The command then probes only the VIP.
 
 mod addresses;
 mod datagrams;

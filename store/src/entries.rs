@@ -19,7 +19,8 @@
 //! ```
 //!
 //! `switchover-by` applies only to a request that was written in the same transaction. It is
-//! omitted if the operator may not write it.
+//! omitted if the operator may not write it. The history can also lack the name if another request
+//! overwrites the key within about a second.
 
 pub mod pause;
 

@@ -176,7 +176,9 @@ pub struct GroupRead {
     /// The text is not validated, and the election does not use it.
     pub versions: Vec<(SessionId, String)>,
     /// The status reports from the keys `<trigger key>/reports/<trigger value>`, as pairs of a
-    /// trigger value and the unparsed content. The election does not use these reports.
+    /// trigger value and the unparsed content. The state machine does not parse them. The daemon
+    /// takes the hosts' MAC addresses from them, to tell whether a reply for a new VIP comes from a
+    /// host of the group, which decides how long that VIP waits.
     pub reports: Vec<(String, Arc<[u8]>)>,
     /// Which VIPs the group serves, and which ones an operator has removed.
     pub vip_keys: VipKeys,

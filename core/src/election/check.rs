@@ -7,6 +7,12 @@
 //!
 //! The agent also omits a check that the ACL token may not read. For a check to which the session
 //! is bound, Consul's catalog tells the two apart; see [`CheckTracker::saw_catalog`].
+//!
+//! Three cases are noticed late or never. A daemon that starts after the agent has removed a check
+//! that is still in the catalog does not notice the removal. A check that is deregistered while
+//! Consul's servers are unreachable counts as removed only once they respond again. And the grace
+//! period starts again for as long as the agent reaches a server that has no raft leader, as on the
+//! minority's side of a partition.
 
 use alloc::string::String;
 use core::time::Duration;

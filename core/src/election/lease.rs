@@ -34,6 +34,16 @@
 //!
 //! The next leader skips the wait only after a release, because a leader releases the lock only
 //! after its VIP is gone.
+//!
+//! # A slow store
+//!
+//! The fence lets the hosts elect a leader while the store answers every request within a second,
+//! provided that the long lock-delay is 3 s. With 1 to 1.4 s, elections usually work, but without a
+//! margin. With a slower store, a host's lease can expire before the next confirmation.
+//!
+//! Without the fence, part of the lock-delay is reserved for the kernel's lateness. A leader
+//! without voters then tolerates responses of 0.6 s and an outage of 1.3 s with a lock-delay of
+//! 3 s; 1.6 s and 2.7 s with 5 s; and just under 2 s and 6.3 s with 10 s.
 
 use core::time::Duration;
 

@@ -51,6 +51,18 @@
 //! - A fault in one of several groups costs no other group its leader. At the end, every live
 //!   session is used by a group, and every locked key is held by a session of its own group.
 //!
+//! The time within which some host must answer is also suspended or restarted in these cases:
+//!
+//! - Messages are lost or delayed, etcd is full, or the trigger key has been overwritten with
+//!   something that is not a lock.
+//! - A switch port is cut, and the hosts lack the permissions that they need to act on that, or one
+//!   of them runs an elector that does not support voters.
+//! - The leader's switch port is dead, but its heartbeats arrive over another network, and the
+//!   standby cannot prove that the port is dead: there is no third machine to probe, or the leader
+//!   cannot reach the store and the VIP has never answered this standby.
+//! - The lock is held by a session that its own host no longer knows about, and a new raft leader
+//!   restarts that session's TTL.
+//!
 //! There are nine known exceptions, which apply only exactly as written here. If clients can reach
 //! both hosts, an exception alone is not enough: the new leader's probe for the VIP must also have
 //! been unable to detect the other host. Each such overlap is counted.

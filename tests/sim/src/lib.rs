@@ -10,6 +10,23 @@
 //! A seed determines which faults hit which host and when ([`schedule::Schedule::draw`]). [`world`]
 //! runs this schedule, and [`invariants`] checks what must always hold. Together they form a
 //! [`simulation::Simulation`], which [`sweep`] runs for many seeds and [`shrink`] minimises.
+//!
+//! `docs/design/checks.md` lists the main limits of the models. They also simplify these details:
+//!
+//! - Machines outside the group exist, and are probed, only in the schedules for the manual's
+//!   scenarios, the clients' network or a changed VIP. The scenarios have only one group.
+//! - A machine that answers the first ping of a series also answers all later pings and ARP or NDP
+//!   requests, and no probe is postponed to limit the load on the switch. A host receives the reply
+//!   to a ping for a VIP that is still on its own interface, which a real kernel would drop.
+//! - In the schedules that change the VIP, each host has only one VIP, and only leaders write VIP
+//!   records. The operator never restores a removed VIP, and never ends the wait for a new one
+//!   early. A host answers the ping before a takeover whether it has the old VIP or the new one.
+//! - When a host gets a new UDP address for heartbeats, only the port changes. The socket replies
+//!   to heartbeats for each group separately.
+//! - Only `tests/schedules/inputs.rs` takes a host's address for heartbeats away entirely, or lets
+//!   a Consul script check exit with 1.
+//! - In Patroni mode, no schedule drops just a single ping. So only unit tests, and tests on a real
+//!   kernel, check that a host which has had a reply from the VIP waits for eight unanswered pings.
 
 mod agenda;
 pub mod change;

@@ -184,7 +184,9 @@ impl World<'_> {
     }
 
     /// Counts a host that has the VIP at the same time as another program (hazard H7). Reports a
-    /// violation if there is no known excuse.
+    /// violation unless the other program added the VIP later, the daemon never saw the switchover
+    /// that began a migration, the network dropped the only ping that would have found the other
+    /// program, or the schedule has another fault too.
     pub(super) fn check_foreign_overlap(&mut self) {
         let holder = self
             .foreign

@@ -11,6 +11,11 @@
 //!
 //! Invariant: the wait for a new VIP ends only after an unanswered probe, or when a record or the
 //! leader shows that the group serves the VIP.
+//!
+//! Unless the hosts share one file, a host can overlook that a VIP is new: if its token may not
+//! read below the trigger key, if the group has had no new leader since an upgrade from a version
+//! without VIP records, or if the leader has too many VIPs to list them in its entry. Only the ping
+//! before a takeover can then find another machine that has the address.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
