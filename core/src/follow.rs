@@ -27,6 +27,29 @@
 //! other reads are *stale reads*, which may show an old state.
 //!
 //! docs/design/safety.md lists the assumptions and the limits of this argument.
+//!
+//! # Details of the hazards
+//!
+//! - F1: two Patronis both answer 200 if an isolated leader's key ends before its `ttl`, if
+//!   Patroni's loop stalls, or if Patroni's wall clock steps back.
+//! - F2: the split brain lasts until the old leader's Patroni demotes its primary, which a paused
+//!   Patroni does not do.
+//! - F3: a VIP that vip-manager has left behind, and that the follower has taken over, stays for at
+//!   most the lock-delay plus 1.3 s.
+//! - F4: a duplicate `trigger-value` goes unnoticed only if its host can neither query its Patroni
+//!   nor list the members. A longer lock-delay can be unknown after a restart without the fence, or
+//!   if its host was never in the other host's list of members.
+//! - F5: the split brain lasts for as long as the forging does, and for up to Patroni's `ttl` minus
+//!   `loop_wait`.
+//! - F6: two replicas can have the VIP if their hosts reach the store but not each other, or if
+//!   Patroni's list of members lacks a running member. If a member's response changes and changes
+//!   back between two reads, both have the VIP until the next read. Both have it for about 1 s if
+//!   they do not hear each other's datagrams and add it at the same time, or if the waiting host's
+//!   first ping goes unanswered, or eight later ones in a row. A ping that cannot be sent counts as
+//!   unanswered.
+//! - F7: the split brain lasts until the two hosts reach each other, or until the old leader's
+//!   Patroni demotes its primary. This hazard is why promises extend no lease while Patroni is
+//!   retaking a lost leader key.
 
 pub mod heartbeat;
 pub(crate) mod machine;

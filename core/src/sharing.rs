@@ -34,6 +34,13 @@
 //! was read (`sharing/detaching.rs`). If that transaction unlocks the key, it leaves the lock
 //! abandoned instead of released, so every host waits out the lock-delay. A group also detaches in
 //! this way if it finds its key held by a session that only other groups of this process use.
+//!
+//! # A known race
+//!
+//! A delayed write of a candidate entry can arrive after its group has stopped. The entry then
+//! lasts as long as the shared session, so the leader may hand the lock over to it. The group has
+//! no leader until that session ends, or until this process runs the group again. The race never
+//! produces two leaders.
 
 mod batches;
 mod detaching;

@@ -8,6 +8,11 @@
 //!
 //! Leases are granted and renewed by sending a packet that a rule matches. Changing nftables
 //! instead would force programs that are listing the rules to restart at every renewal.
+//!
+//! In measurements, the kernel muted a VIP 0.4 to 27 ms before the end of its lease. In QEMU, with
+//! 50 leases of 61 ms on each kernel, it did so 1 to 5 ms early on Linux 5.10 with `HZ=250`, and 1
+//! to 11 ms early on Linux 6.1 with `HZ=100`. The test
+//! `fence_mutes_vip_within_safety_margin_of_lease` measures this.
 
 mod attribute;
 mod chain;

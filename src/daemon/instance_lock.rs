@@ -12,6 +12,17 @@
 //! missed, although two processes that start simultaneously may both be refused and retry. The
 //! length of a lock encodes the number of its holder's Unix socket, through which the kernel
 //! reveals the holder's user and pid. [`holders`] uses that to ignore locks of untrusted processes.
+//!
+//! This protection fails in three cases (hazard H13):
+//!
+//! - A daemon cannot open the file or a Unix socket, or the VIP is in none of its first 2,000
+//!   groups.
+//! - The second daemon does not trust the first daemon's user, and so ignores its lock.
+//! - The first daemon runs in another container, and an untrusted process holds an older lock on
+//!   the same range.
+//!
+//! If one of the two daemons then stops while the other has the VIP, a split brain can last until
+//! the remaining daemon next confirms its lock.
 
 mod holders;
 mod names;

@@ -44,6 +44,35 @@
 //! Without the fence, part of the lock-delay is reserved for the kernel's lateness. A leader
 //! without voters then tolerates responses of 0.6 s and an outage of 1.3 s with a lock-delay of
 //! 3 s; 1.6 s and 2.7 s with 5 s; and just under 2 s and 6.3 s with 10 s.
+//!
+//! A new leader needs two round trips to the store within its first lease: one to get the lock, and
+//! one to extend the lease. At a lock-delay of 3 s, each may therefore take at most 1.46 s.
+//!
+//! # Consul's own lock-delay
+//!
+//! Consul refuses a lock for one lock-delay after its session has ended, even across a change of
+//! the raft leader. That delay has too many gaps to be a second safeguard:
+//!
+//! - It can be shorter than the lease, and voters can extend a lease beyond it.
+//! - Consul checks it when it admits a request, so an acquire that is already in flight when the
+//!   session ends is granted.
+//! - A new raft leader enforces no delay until it has applied the deletion of the session. A
+//!   restored server enforces none either.
+//! - If two delays for one key overlap, the first one to end also ends the other.
+//! - Deleting or unlocking the key manually starts no delay.
+//!
+//! # A short lock-delay without the fence
+//!
+//! If the lock-delay is below 2.5 s and the fence is missing, a dead daemon's VIP can outlast the
+//! lease. Its session must then not end too early, so the heartbeat timeout and the liveness check
+//! have minimum values. These do not help if a failed health check, a leaving Consul agent, an
+//! operator or a program ends the session, or if the last heartbeats or refreshes of the liveness
+//! check were lost (hazard H1).
+//!
+//! A running daemon that cannot restore a deleted fence gives the VIP a lifetime of 1 s, and
+//! returns to the long lock-delay of 3 s. A host that cannot use the fast takeover, and whose
+//! configured lock-delay is at least 1 s but below 2.5 s, has no long lock-delay. Its daemon can
+//! only warn (hazard H19).
 
 use core::time::Duration;
 

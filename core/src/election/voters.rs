@@ -45,6 +45,9 @@
 //!   distinguish them.
 //! - Candidate entries without a session are not deleted. They are ignored, and there is at most
 //!   one per name.
+//! - `failover --force` can contact a lost leader only if a voter list has the leader's own
+//!   address. It therefore cannot contact a leader that a restored store has forgotten (hazard
+//!   H17).
 
 use alloc::string::String;
 use alloc::sync::Arc;

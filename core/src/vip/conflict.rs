@@ -8,6 +8,10 @@
 //! Clients that have switched to the other machine keep its MAC address after that machine drops
 //! the VIP, because it does so without notice. So this host probes until the machine stops
 //! replying, and then announces the VIP again.
+//!
+//! The packets that show a conflict or an unreachable VIP can be forged. At worst, a forged packet
+//! makes the leader announce the VIP or hand over once, gets a leader without a session replaced,
+//! or makes a first leader that has skipped its wait step down.
 
 use core::time::Duration;
 

@@ -12,6 +12,11 @@
 //! [`Watchdog`] therefore reports a blocker. It also reports the VIP as held, because the kernel
 //! may still carry out the add. So the leader steps down without releasing the lock, and the other
 //! hosts wait for its lease to end.
+//!
+//! A busy kernel can still delay or interrupt the VIP. An add waits while another program changes
+//! nftables, even in another network namespace, because the VIP must first be put under the fence's
+//! control. And a VIP whose lifetime runs out while rtnl is held is removed as soon as rtnl is
+//! free, even if a refresh was waiting; the daemon adds it again after 50 ms.
 
 use alloc::borrow::ToOwned;
 

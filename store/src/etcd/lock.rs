@@ -20,6 +20,10 @@
 //! The trigger key exists for vip-manager to read, and to keep the Go implementation from taking
 //! the lock. Overwriting or deleting it changes neither the lock's holder nor the voter list number
 //! that a read returns. The leader then rewrites the lock, as it does on Consul.
+//!
+//! A program that takes only the trigger key does not write `holder`, so the lock may look released
+//! after that program has gone. A host that has seen such a program lead therefore waits for one
+//! lock-delay.
 
 use std::num::NonZero;
 use std::sync::Arc;

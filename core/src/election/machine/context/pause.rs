@@ -1,4 +1,12 @@
 //! Pure: the rules that keep a paused group's VIP on one host, the *paused leader*.
+//!
+//! The paused leader is the host that the lock names, whether the lock is held or abandoned. A
+//! released or deleted lock names no host, so each leader also records its name in the pause's key.
+//! That write is a compare-and-swap, so it never revives a pause that has ended.
+//!
+//! A new leader replaces the recorded one only after `before-leader` has succeeded. If that hook
+//! fails after a switchover, the VIP therefore returns to the previous host. Any host may take the
+//! lock if the paused leader is drained or unknown.
 
 use super::MachineContext;
 use crate::election::health::Health;

@@ -2,6 +2,11 @@
 //!
 //! Invariant: with each new session, the host must read from the store again whether it is drained.
 //! It does not count as healthy until that read has succeeded, or the host has given up on it.
+//!
+//! A drained host may still lead if it does not learn of the drain: if the store's ACLs hide the
+//! keys below the trigger key, if a deposed raft leader answers the read with old data, or if three
+//! reads in a row fail. The host gives up because a group without a leader is worse than a drained
+//! leader.
 
 use crate::election::cause::Cause;
 use crate::election::health::Health;

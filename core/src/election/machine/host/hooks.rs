@@ -3,6 +3,19 @@
 //!
 //! Invariant: at most one hook runs. It starts only while the lease is valid and the VIP is gone,
 //! and is killed when the lease ends. Hooks never change the lease.
+//!
+//! A leader adds the VIP only if its last hook was a `before-leader` that succeeded during the
+//! current tenure. A restarted daemon skips the hook only if its predecessor's VIP is still up,
+//! which shows that the predecessor's last hook was such a success.
+//!
+//! While a leader's lease lasts, its `before-standby` never overlaps another host's
+//! `before-leader`, because the lock is passed on only after the hook has ended. But no kernel
+//! enforces the end of a hook. The hook of a stalled daemon runs on, and so does any work that a
+//! hook has asked another program to do. Hooks can also overlap wherever a hazard lets two leases
+//! overlap.
+//!
+//! The probe for an old holder precedes `before-leader`, so its result is older by the hook's
+//! duration when the VIP is added.
 
 use alloc::string::String;
 use core::time::Duration;

@@ -15,6 +15,17 @@
 //!
 //! Invariant: the VIP is considered unused only after an unbroken series of unanswered probes that
 //! has lasted longer than a failover.
+//!
+//! The wait can fail to prevent two locks for one VIP (hazard H8):
+//!
+//! - An operator ends the wait, or no host of the other group has the VIP during the whole wait.
+//! - This host can probe no other machine, or mistakes the VIP's holder for a gateway.
+//! - On the private etcd, `join` moves a VIP to another key only when all hosts have given it up.
+//!   That check overlooks a host that is off and was dropped from the site, if that host was
+//!   retired or ran none of the remaining groups. Only a tombstone stops that host when it returns.
+//! - If a group's name is reused, `join` normally makes the first leader wait. The VIP is probed
+//!   only once instead if the old group still runs, or if its leader was lost while it had a voter
+//!   list.
 
 use alloc::format;
 

@@ -16,6 +16,24 @@
 //! read below the trigger key, if the group has had no new leader since an upgrade from a version
 //! without VIP records, or if the leader has too many VIPs to list them in its entry. Only the ping
 //! before a takeover can then find another machine that has the address.
+//!
+//! Writes of VIP records use no compare-and-swap, so a delayed write can clear the record of a VIP
+//! that was removed and soon added back. That costs at most a delay: a leader that has the VIP
+//! writes the record again, and otherwise the hosts probe the VIP as a new one.
+//!
+//! # VIPs that are added without a probe (hazard H8)
+//!
+//! - The group has no VIP record at all, so no VIP looks new. That affects a host with
+//!   `machine-file`, and any host that has seen no leader.
+//! - The VIP has no record, and the leader has published a configuration with this VIP, or with no
+//!   VIP at all. A host without `machine-file` then skips the probe.
+//! - The VIP was given to another server but is still recorded, because no leader has run without
+//!   it. `retire --ip` covers this case.
+//! - The VIP is recorded only because an operator has ended the wait for it, or because the last
+//!   holder's write arrived late, and no leader has started since.
+//! - The record was cleared, but this host's reads of the group have failed since.
+//!
+//! A host without `machine-file` probes only once, so it also misses a server that is rebooting.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;

@@ -11,6 +11,22 @@
 //! [`duplicates`](crate::vip::duplicates).
 //!
 //! Invariant: a host gets clearance to lead only after a recent probe that got no blocking reply.
+//!
+//! # Foreign copies (hazard H7)
+//!
+//! A *foreign copy* is a VIP that an operator or another program has added. The daemon never
+//! removes one. A standby with a copy does not acquire the lock, and a leader with a copy keeps
+//! leading. When that leader has to step down, it releases the lock instead of handing over, so
+//! that the next leader probes. It first waits until its fence has stopped muting the address,
+//! because the fence would hide the copy from that probe. A copy can still go unnoticed:
+//!
+//! - A standby refrains from acquiring only if its copy is on the group's interface.
+//! - A new leader finds a copy only if its ping is answered, and pings only the first eight VIPs.
+//! - A copy on `lo`, or on an interface without ARP, does not prevent a handover, and the successor
+//!   of a handover does not probe.
+//! - A first leader that has skipped its wait may not hear the machine with the copy, and stops
+//!   listening after a handover or a restart. Even after it has stepped down, a standby that never
+//!   saw the operator's switchover request may lead while the copy exists.
 
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;

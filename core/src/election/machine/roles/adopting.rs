@@ -4,6 +4,17 @@
 //! process ever uses that name. The session may have ended, or may not hold the lock. The adopting
 //! host finds that out in the usual way: by a consistent read before it leads, and by a renewal.
 //! Until then, the VIP is not refreshed, and the kernel removes it when its lifetime ends.
+//!
+//! A session is adopted only if the host has not rebooted, and the previous process had not begun
+//! to give the session up. The network namespace, the trigger value, the VIPs and their interfaces
+//! must be unchanged, and so must `ttl`, `lock-delay`, `check-id`, `check-mode`, `kernel-lease` and
+//! `liveness-ttl`. A daemon that cannot use its lock file trusts nothing in the runtime directory,
+//! because a second daemon may be writing there.
+//!
+//! A VIP that is still in place after the confirmation is not probed. With `address-lifetime`, the
+//! VIP is removed and probed instead, because it may have been muted throughout another host's
+//! tenure, which a restored store has forgotten. That probe does not wait for the removal, and
+//! finds no other host if a busy kernel still has the VIP.
 
 use alloc::string::String;
 

@@ -6,6 +6,14 @@
 //! that names no host, which tells vip-manager to remove the VIP. It keeps the lock meanwhile, and
 //! resigns only after the VIP is gone. Resigning first could not be cancelled, because a session
 //! that has begun to resign must never lead again.
+//!
+//! A cancelled move is safe, because both writes check the session and keep the lock, so even a
+//! late write cannot give the lock to another host.
+//!
+//! The VIP can still be on two hosts (hazard H10). vip-manager removes it up to one `interval`
+//! after its host has lost the lock, or never if vip-manager is cut off, frozen or dead. After a
+//! stop or a failed health check, the host releases the lock regardless. And if the daemon cannot
+//! see vip-manager's VIP, it hands over as if the VIP were gone, so the successor does not probe.
 
 use core::time::Duration;
 

@@ -14,6 +14,37 @@
 //!
 //! Invariant: after a restore, [`History::forgotten_until`] is no earlier than the end of the lease
 //! of any leader that this host has seen, unless a later state of the key ends the wait.
+//!
+//! # Signs of a restore
+//!
+//! - The index of the key's creation, or of its last change, is older than one seen before.
+//! - The store counts its indexes from zero again.
+//! - An acquire succeeds although it checked an index that this host knows to be outdated.
+//!
+//! A false suspicion only makes this host wait. One arises if the key was recreated, and is already
+//! released when first seen. Another arises if an acquire gets no response, and the leader hands
+//! the lock over to this host within 60 s.
+//!
+//! A restore can give the lock back to a former leader while its successor still has the VIP. So a
+//! former leader that has seen a successor sends no release when it stops.
+//!
+//! # Restores that can cause a split brain (hazard H12)
+//!
+//! - The daemon started after the restore, or was between two sessions at the time.
+//! - The store lost everything, and has since made more changes than it had ever made before.
+//! - The key was created and deleted without this host seeing it. A missing key, or the state after
+//!   an earlier restore, counts as seen only if a consistent read shows it, and that read was sent
+//!   after this host last learned of a change.
+//! - The session that holds the restored lock ends while the forgotten leader's voters still extend
+//!   its lease.
+//! - A request that takes, frees or hands over the lock is sent before the restore, and applied
+//!   after it. The other hosts then wait for only one lock-delay.
+//! - The leader sends a voter list before it has learned of the restore, and a restored etcd
+//!   reaches the same index again and applies the request. Until the leader's next confirmation,
+//!   its lease may be longer than that list tells the voters to wait.
+//! - This host is frozen or cut off during its wait, and a restored etcd reuses revisions. The lock
+//!   then reaches the very index for which the host was waiting, or a higher index in a state that
+//!   is not among the last 16 that the host has seen.
 
 use alloc::collections::VecDeque;
 use alloc::string::String;

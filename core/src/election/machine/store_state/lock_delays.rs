@@ -8,6 +8,19 @@
 //!
 //! Invariant: the longest known lock-delay never shrinks, because a leader that this host has not
 //! seen may have a lease of that length.
+//!
+//! A standby that has not learned the leader's lock-delay can take over too early (hazard H11).
+//! Consul's own lock-delay may still stop it, but etcd has no such delay. Two hosts can differ even
+//! if both are configured with the same value below 3 s:
+//!
+//! - A standby uses the configured value if that is at least 1 s, and its settings rule out the
+//!   fast takeover. A leader uses 3 s if it lacks the fence, or does not permit a fast takeover at
+//!   the moment.
+//! - A restart can raise the leader's lock-delay to 3 s while the new process keeps the old
+//!   session. The candidate entry states the old value until the new process has rewritten it. The
+//!   store may also apply the previous process's first voter list only after the restart. The
+//!   voters then go by the old value, while the new process keeps its longer lease until its next
+//!   confirmation.
 
 use core::time::Duration;
 

@@ -2,6 +2,19 @@
 //!
 //! Invariant: a pause only keeps this host from acting. It never shortens a wait or extends a
 //! lease, so an outdated view of it cannot cause a split brain.
+//!
+//! The lock's transactions do not check the pause's key, so a pause binds a host only once that
+//! host has read the key. The VIP can therefore still move in these cases:
+//!
+//! - A host sent its request for the lock, or for a switchover, before it read the key.
+//! - A host runs version 0.9, or may not read the keys below the trigger key.
+//! - A new process fails three times to read the group's keys, and assumes that there is no pause.
+//! - The pause's key is deleted, or lost in a restore.
+//! - A leader stops before it has recorded itself in the pause's key, while other groups still use
+//!   its session. It cannot destroy the session, and so leaves the lock without a name.
+//!
+//! Such a move is an ordinary takeover. The pause then applies to the new leader, so the VIP does
+//! not move back.
 
 use alloc::string::String;
 

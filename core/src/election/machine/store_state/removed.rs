@@ -7,6 +7,11 @@
 //!
 //! Invariant: [`Tombstones`] reflects exactly one read of the group. It blocks this host only if
 //! that read has a tombstone for each of the host's VIPs.
+//!
+//! After a start, a daemon that manages VIPs retries its first read of the group until the read
+//! succeeds or the ACLs deny it. A host still misses a tombstone if it may not read below the
+//! trigger key, if a restore has lost the tombstone, or if its daemon was already running and its
+//! reads keep failing (hazard H8).
 
 use alloc::format;
 use alloc::string::ToString;

@@ -12,6 +12,15 @@
 //! The warning is a switchover request that names [`QUORUM_ENDS`]. The leader deletes the request
 //! once it can keep the VIP without the store, and the machine that is stopping waits for that
 //! deletion.
+//!
+//! No voter can stop a leader that extends its own lease, which makes some risks greater during the
+//! outage:
+//!
+//! - The leader keeps the VIP even if an operator asks to drain its host.
+//! - Hazards H16 and H17 need only the leader to be cut off from the store.
+//! - A split brain from hazard H4, H6, H12, H22 or H23 can last for up to 10 minutes.
+//! - Only two etcd members know of the list: the one on the leader's machine, and the one that was
+//!   shut down. Restoring the second from a backup can make etcd forget the leader unnoticed (H12).
 
 use core::time::Duration;
 
