@@ -19,7 +19,8 @@ type Test = fn(&mut Cluster, &str) -> Outcome;
 const LIMIT: Duration = Duration::from_secs(30);
 
 pub(crate) fn trials() -> Vec<Trial> {
-    let tests: [(&str, Test); 4] = [
+    let tests: [(&str, Test); 5] = [
+        ("leader_with_dead_port_hands_over_when_asked", dead),
         ("leader_steps_down_when_its_switch_port_only_receives", mute),
         (
             "leader_with_dead_port_and_no_store_is_replaced",
@@ -92,6 +93,15 @@ fn mute(cluster: &mut Cluster, leader: &str) -> Outcome {
     // that it can transmit, so it must not become a candidate again.
     let again = log.wait_for("the VIP's network again", from, Duration::from_secs(8));
     assert!(again.is_err(), "it has stood again");
+    Ok(())
+}
+
+fn dead(cluster: &mut Cluster, leader: &str) -> Outcome {
+    let (start, from) = (Instant::now(), cluster.host(leader)?.log().len());
+    cluster.cut_off(leader, Network::Clients)?;
+    cluster.wait_for_successor(start, leader, LIMIT)?;
+    let log = cluster.host(leader)?.log();
+    log.wait_for("no standby could reach the VIP on this host", from, LIMIT)?;
     Ok(())
 }
 

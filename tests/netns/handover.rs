@@ -1,5 +1,5 @@
-//! Counts the store round trips and nftables commits that a handover waits for, during which no
-//! host serves the VIP. The actual duration is measured by the benchmark.
+//! Tests of what a handover waits for, during which no host serves the VIP: store round trips,
+//! nftables commits, and never a dead successor. The actual duration is measured by the benchmark.
 
 use std::error::Error;
 use std::os::fd::AsRawFd;
@@ -43,7 +43,30 @@ pub(crate) fn trials() -> Vec<Trial> {
             3,
         ),
     ];
-    stores.map(trial).into()
+    let of_dead = |store: Store| {
+        let name = format!(
+            "on_{}_stopping_leader_hands_nothing_to_dead_standby",
+            store.name().to_lowercase()
+        );
+        let setup = Setup::new().store(store).daemon(site_daemon());
+        Trial::test(name, move || setup.run(dead_standbys).map_err(Failed::from))
+    };
+    let mut trials = Vec::from(stores.map(trial));
+    trials.extend([Store::Consul, Store::Etcd].map(of_dead));
+    trials
+}
+
+fn dead_standbys(cluster: &mut Cluster, leader: &str) -> Result<(), Box<dyn Error>> {
+    until_all_stand(cluster, leader)?;
+    until_backed(cluster, leader)?;
+    for standby in Vec::from_iter(cluster.others(leader).map(|host| host.name().to_owned())) {
+        cluster.freeze_daemon(&standby)?;
+    }
+    cluster.stop_daemon(leader)?;
+    let lock = cluster.host(leader)?.store_client().key(cluster.key())?;
+    let holder = lock.and_then(|key| key.value).unwrap_or_default();
+    assert_eq!(holder, "", "the lock is not released");
+    Ok(())
 }
 
 fn counted(cluster: &mut Cluster, leader: &str, most: u128) -> Result<(), Box<dyn Error>> {
