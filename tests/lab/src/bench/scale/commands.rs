@@ -1,7 +1,7 @@
 //! Driver: `cargo lab bench --groups --commands`, which times the operator's commands and the HTTP
 //! endpoints with many groups, on both stores.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::{Duration, Instant};
 
@@ -9,7 +9,7 @@ use anyhow::{Context, ensure};
 use nix::sys::resource::{UsageWho, getrusage};
 use nix::sys::time::TimeValLike;
 use nix::unistd::Pid;
-use vip_lab::cluster::{Host, Program, SETTLE_LIMIT, Setup, Store};
+use vip_lab::cluster::{Group, Host, Program, SETTLE_LIMIT, Setup, Store};
 use vip_lab::exodus;
 use vip_lab::time::until;
 
@@ -29,7 +29,8 @@ const PORT: u16 = 8548;
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The commands and HTTP paths that move no VIP. `--version` shows what starting a command costs.
-const IN_PLACE: [&str; 18] = [
+/// The text after a `#` only labels the row.
+const IN_PLACE: [&str; 24] = [
     "--version",
     "status",
     "status --json",
@@ -48,7 +49,17 @@ const IN_PLACE: [&str; 18] = [
     "/leader?group=service/vip/0001",
     "/status?group=service/vip/0001",
     "reload",
+    RELOAD_ADDING,
+    RELOAD_REMOVING,
+    "pause",
+    "/overview # paused",
+    "status # paused",
+    "unpause",
 ];
+
+/// Reloads after the file of a further group has been written, and after it has been deleted again.
+const RELOAD_ADDING: &str = "reload # one group more";
+const RELOAD_REMOVING: &str = "reload # one group less";
 
 /// The commands that follow [`IN_PLACE`], in order, while `web1` leads all groups at first.
 const MOVING: [&str; 4] = ["switchover web2", "drain web2", "resume web2", "rebalance"];
@@ -129,9 +140,19 @@ fn measure(
     let [switchover, drain, resume, rebalance] = MOVING;
     cluster.skip_first_wait(SETTLE_LIMIT)?;
     exodus::gather(&mut cluster, "web1")?;
-    for name in IN_PLACE.into_iter().chain([switchover]) {
-        step(cluster.host("web1")?, name);
+    let web1 = cluster.host("web1")?;
+    let (file, text) = further_group(web1, cluster.groups())?;
+    for name in IN_PLACE {
+        match name {
+            RELOAD_ADDING => std::fs::write(&file, &text)?,
+            RELOAD_REMOVING => std::fs::remove_file(&file)?,
+            _ => {}
+        }
+        step(web1, name);
     }
+    // The daemons are still reading the keys that `unpause` has changed.
+    exodus::gather(&mut cluster, "web1")?;
+    step(cluster.host("web1")?, switchover);
     exodus::gather(&mut cluster, "web2")?;
     step(cluster.host("web2")?, drain);
     step(cluster.host("web2")?, resume);
@@ -141,8 +162,20 @@ fn measure(
     Ok(())
 }
 
+/// Returns the path and the content of a config file that adds a group to the `groups` of `host`.
+fn further_group(host: &Host, groups: &[Group]) -> anyhow::Result<(PathBuf, String)> {
+    let first = groups.first().context("no group")?;
+    // An odd number gives an IPv4 VIP, like the first group's.
+    let new = Group::numbered(u16::try_from(groups.len() + 1)? | 1);
+    let text = std::fs::read_to_string(host.directory().join(first.file()))?
+        .replace(first.key(), new.key())
+        .replace(&first.address().to_string(), &new.address().to_string());
+    Ok((host.directory().join(new.file()), text))
+}
+
 /// Runs a command or requests an HTTP path on `host`, and returns the times that [`LEGEND`] names.
 fn time(host: &Host, daemon: &Path, step: &str) -> anyhow::Result<String> {
+    let step = step.split_once(" #").map_or(step, |(step, _label)| step);
     let pid = host.daemon().id().context("the daemon does not run")?;
     let clock = nix::time::clock_getcpuclockid(Pid::from_raw(pid.cast_signed()))?;
     let before = clock.now()?;
