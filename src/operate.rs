@@ -44,7 +44,6 @@ pub use self::group::build_view::build_view;
 pub use self::group::data::GroupData;
 pub(crate) use self::group::inspect::Examined;
 pub use self::group::inspect::Inspector;
-pub(crate) use self::group::view::HostRole;
 pub use self::group::view::{GroupView, GroupsReport, HostView};
 pub(crate) use self::history::show_history;
 use self::local::active_groups::{self, ActiveGroups};
@@ -334,8 +333,7 @@ impl<S: Admin> Operator<'_, S> {
     async fn execute(&self, command: &OperatorCommand) -> Result<bool, Error> {
         match command {
             OperatorCommand::Rebalance => {
-                let rebalance = async |views: Vec<_>| self.rebalance(&views).await;
-                return self.moving_leaders(self.groups, rebalance).await;
+                return self.rebalance(&self.views(self.groups).await?).await;
             }
             OperatorCommand::Switchover { to, groups } => {
                 if to.is_none() && groups.is_empty() {
@@ -344,11 +342,10 @@ impl<S: Admin> Operator<'_, S> {
                 // Resolve the group names first, so that a typo is reported without contacting the
                 // store.
                 let (is_named, groups) = (!groups.is_empty(), self.select_groups(groups)?);
-                let switch = async |views| {
-                    self.switch_or_inherit(&groups, views, to.as_ref(), is_named)
-                        .await
-                };
-                return self.moving_leaders(&groups, switch).await;
+                let views = self.views(&groups).await?;
+                return self
+                    .switch_or_inherit(&groups, views, to.as_ref(), is_named)
+                    .await;
             }
             OperatorCommand::Failover { groups, force } => {
                 let is_named = !groups.is_empty();
@@ -359,10 +356,7 @@ impl<S: Admin> Operator<'_, S> {
                 let why = "nothing was drained: no group is configured";
                 return Err(Error::NoSuchGroup(why.to_owned()));
             }
-            OperatorCommand::Drain(named) => {
-                let drain = async |views| self.drain(named.as_deref(), views).await;
-                self.moving_leaders(self.groups, drain).await?;
-            }
+            OperatorCommand::Drain(named) => self.drain(named.as_deref()).await?,
             OperatorCommand::Resume(named) => {
                 for host in self.hosts(named.as_deref()) {
                     self.resume(host).await?;

@@ -134,7 +134,10 @@ fn run_command(agent: &Agent, choice: u8) {
     let (done, took) = match choice {
         b'd' => agent.run(client.drain(KEY, "web2", &Attribution::default(), &[], TIMEOUT)),
         b'r' => agent.run(client.resume_each(&[KEY], "web2", TIMEOUT)),
-        b'w' => agent.run(client.withdraw_switchover(KEY, 7, TIMEOUT)),
+        b'w' => {
+            let (results, took) = agent.run(client.withdraw_switchovers(&[(KEY, 7)], TIMEOUT));
+            (results.into_iter().collect(), took)
+        }
         _ => {
             let asked = client.request_switchover(KEY, Some("web2"), "ada@web1", TIMEOUT);
             let (asked, took) = agent.run(asked);

@@ -28,13 +28,8 @@ pub enum Consent {
 
 impl<S: Admin> Operator<'_, S> {
     /// Reads the state of the groups before `host` is drained. If a group has no other host that
-    /// could lead, waits briefly, because another host's daemon may still be starting. `known`
-    /// replaces the first read.
-    pub(super) async fn views_before_drain(
-        &self,
-        host: &str,
-        known: Option<Vec<GroupView>>,
-    ) -> Result<Vec<GroupView>, Error> {
+    /// could lead, waits briefly, because another host's daemon may still be starting.
+    pub(super) async fn views_before_drain(&self, host: &str) -> Result<Vec<GroupView>, Error> {
         let open = |views: &[GroupView]| {
             let waits =
                 self.context.consent != Consent::Given && refuse::may_get_ready(views, host);
@@ -47,7 +42,7 @@ impl<S: Admin> Operator<'_, S> {
             views.iter().filter(|view| waits && is_open(view)).count()
         };
         Ok(self
-            .views_when(self.groups, known, READY_TIMEOUT, open)
+            .views_when(self.groups, None, READY_TIMEOUT, open)
             .await?)
     }
 
@@ -146,7 +141,7 @@ impl<S: Admin> Operator<'_, S> {
     pub(super) async fn check_drain(&self, named: Option<&str>) -> Result<Consent, Error> {
         let mut consent = self.context.consent;
         for host in self.hosts(named) {
-            let mut views = self.views_before_drain(host, None).await?;
+            let mut views = self.views_before_drain(host).await?;
             // This dry run only looks for VIPs that the drain would put at risk. So ignore two
             // errors that the real drain reports later: a group's store key belongs to another
             // program, or the host is in no group.

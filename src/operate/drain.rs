@@ -37,15 +37,10 @@ const MAX_ATTEMPTS: usize = 10;
 const HOST_DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl<S: Admin> Operator<'_, S> {
-    /// Drains the named host, or else this one. `views` is the current state of the groups.
-    pub(super) async fn drain(
-        &self,
-        named: Option<&str>,
-        views: Vec<GroupView>,
-    ) -> Result<(), Error> {
-        let mut known = Some(views);
+    /// Drains the named host, or else this one.
+    pub(super) async fn drain(&self, named: Option<&str>) -> Result<(), Error> {
         for host in self.hosts(named) {
-            self.drain_host(host, known.take()).await?;
+            self.drain_host(host).await?;
             if let Some(warning) = self.quorum_warning(host).await {
                 warn(&format!("WARNING: {warning}"));
             }
@@ -54,10 +49,10 @@ impl<S: Admin> Operator<'_, S> {
     }
 
     /// Drains `host`, and starts over if a host that was expected to take over has been drained in
-    /// the meantime. `known` is the state of the groups, if it has just been read.
-    async fn drain_host(&self, host: &str, mut known: Option<Vec<GroupView>>) -> Result<(), Error> {
+    /// the meantime.
+    async fn drain_host(&self, host: &str) -> Result<(), Error> {
         for _ in 0..MAX_ATTEMPTS {
-            let drained = self.try_to_drain(host, known.take()).await;
+            let drained = self.try_to_drain(host).await;
             if !matches!(drained, Err(Error::ConcurrentDrain)) {
                 return drained;
             }
@@ -66,8 +61,8 @@ impl<S: Admin> Operator<'_, S> {
     }
 
     /// Writes the drain, waits until the host neither leads nor is a candidate, and prints who leads then.
-    async fn try_to_drain(&self, host: &str, known: Option<Vec<GroupView>>) -> Result<(), Error> {
-        let views = self.without_foreign(self.views_before_drain(host, known).await?)?;
+    async fn try_to_drain(&self, host: &str) -> Result<(), Error> {
+        let views = self.without_foreign(self.views_before_drain(host).await?)?;
         refuse::drain(&views, host).map_err(Error::Refused)?;
         self.confirm_drain(host, &views)?;
         let expected_successors = self.needed_hosts(host, &views).await?;
@@ -116,17 +111,21 @@ impl<S: Admin> Operator<'_, S> {
             if has_host_key && !(self.context.has_daemon && self.hosts(None).contains(host)) {
                 self.print_line("  the drain also applies to any other groups of that host");
             }
-            all.retain(|one| one.from == host);
-            self.wait_for_successors(all.iter_mut().collect()).await?;
-            self.print_successors(host, views, &all).await
+            let mut released = Vec::from_iter(all.extract_if(.., |one| one.from == host));
+            self.wait_for_successors(released.iter_mut().collect())
+                .await?;
+            self.print_successors(host, views, &released).await?;
+            all.append(&mut released);
+            Ok(())
         };
         let followed = interruptible(following).await;
         followed.map_err(|error| error.and(&messages::remains_drained(host, only)))?;
-        all.retain(|one| has_refused(host, one));
-        match all.is_empty() {
-            true => Ok(()),
-            false => Err(self.roll_back_drain(host, views, &all, has_host_key).await),
+        if all.iter().any(|one| has_refused(host, one)) {
+            all.retain(|one| has_refused(host, one));
+            return Err(self.roll_back_drain(host, views, &all, has_host_key).await);
         }
+        self.wait_for_voters(&all).await;
+        Ok(())
     }
 
     /// Writes the drain key of the group `only` or, if that is `None`, the host-wide drain key.

@@ -1,4 +1,7 @@
-//! Driver: asks the leaders of groups to hand over, in batches, and waits for the results.
+//! Driver: asks the leaders of groups to hand over, and waits for the results.
+//!
+//! All requests are written at once. A daemon limits how many of its groups hand over at a time,
+//! and the others keep their VIPs meanwhile.
 
 mod hooks;
 pub(super) mod succession;
@@ -16,13 +19,9 @@ use super::group::inspect::REQUEST_TIMEOUT;
 use super::refuse::SwitchoverRefusal;
 use super::render::reasons::{Reason, without_numbers};
 use super::text::one_line;
-use super::wait::{HANDOVER_TIMEOUT, interruptible};
+use super::wait::{HANDOVER_TIMEOUT, completing, interruptible};
 use super::{Error, Operator};
 use crate::wording;
-
-/// The number of handovers requested per batch. A VIP is down during its handover, and a daemon
-/// completes this many in about 0.2 s.
-const BATCH_SIZE: usize = 200;
 
 /// How many times a command extends its wait while the leader is still waiting for vip-manager to
 /// remove the VIP. This is enough for a vip-manager `interval` of one minute.
@@ -202,21 +201,22 @@ impl<S: Admin> Operator<'_, S> {
             index: None,
             outcome: Err(HandoverError::TimedOut),
         }));
+        // An abandoned write could leave requests whose indexes are unknown, and which therefore
+        // cannot be cancelled.
+        let written = completing(self.write_requests(&mut requests)).await;
         let following = async {
-            // Write the requests in batches, because each transaction makes every daemon re-read
-            // its groups.
-            for batch in requests.chunks_mut(BATCH_SIZE) {
-                self.write_requests(batch).await;
-                let open =
-                    Vec::from_iter(batch.iter_mut().filter(|request| request.index.is_some()));
-                if let Some(line) = requested.filter(|_| !open.is_empty()) {
-                    self.print_line(line);
-                }
-                let is_open = |request: &mut &mut Request, now: &_| request.update(now);
-                self.wait_for_leaders(open, is_open, |request| &request.succession)
-                    .await?;
-                self.cancel_requests(batch).await;
+            written?;
+            let open = requests
+                .iter_mut()
+                .filter(|request| request.index.is_some());
+            let open = Vec::from_iter(open);
+            if let Some(line) = requested.filter(|_| !open.is_empty()) {
+                self.print_line(line);
             }
+            let is_open = |request: &mut &mut Request, now: &_| request.update(now);
+            self.wait_for_leaders(open, is_open, |request| &request.succession)
+                .await?;
+            self.cancel_requests(&mut requests).await;
             let handed = requests.iter_mut().filter(|request| {
                 matches!(
                     request.outcome,
@@ -300,15 +300,21 @@ impl<S: Admin> Operator<'_, S> {
     /// Deletes any switchover requests that may still be in the store, so that later leaders do not
     /// act on them. Returns whether any was deleted.
     async fn cancel_requests(&self, requests: &mut [Request]) -> bool {
+        let open = requests
+            .iter_mut()
+            .filter(|request| request.index.is_some());
+        let open = Vec::from_iter(open);
+        let written = open
+            .iter()
+            .filter_map(|request| Some((request.as_ref(), request.index?)));
+        let withdrawn = self
+            .store()
+            .withdraw_switchovers(&Vec::from_iter(written), REQUEST_TIMEOUT)
+            .await;
         let mut has_withdrawn = false;
-        for request in requests {
-            let Some(index) = request.index.take() else {
-                continue;
-            };
-            let withdrawn =
-                self.store()
-                    .withdraw_switchover(request.as_ref(), index, REQUEST_TIMEOUT);
-            match withdrawn.await {
+        for (request, withdrawn) in open.into_iter().zip(withdrawn) {
+            request.index = None;
+            match withdrawn {
                 Ok(()) => has_withdrawn = true,
                 // The key has changed, so the leader has just acted on the request.
                 Err(failure) if failure.kind == FailureKind::Changed => {}

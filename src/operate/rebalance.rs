@@ -40,6 +40,6 @@ impl<S: Admin> Operator<'_, S> {
             Some(Succession::new(view, Some(&one.to)))
         });
         let outcomes = self.hand_over(requests.collect(), None).await?;
-        Ok(self.report(&outcomes, began))
+        Ok(self.finish(&outcomes, began).await)
     }
 }

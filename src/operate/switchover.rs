@@ -100,8 +100,9 @@ impl<S: Admin> Operator<'_, S> {
                 "{}: requested a handover from {} to {whom}",
                 one.group, one.from
             );
-            for outcome in self.hand_over(vec![one], Some(&requested)).await? {
-                self.report_only(groups, view, outcome).await?;
+            for (one, outcome) in self.hand_over(vec![one], Some(&requested)).await? {
+                self.report_only(groups, view, &one, outcome).await?;
+                self.wait_for_voters([&one]).await;
             }
             return Ok(true);
         }
@@ -118,7 +119,7 @@ impl<S: Admin> Operator<'_, S> {
         if let Some(to) = to.filter(|_| led > 0) {
             self.print_line(&format!("{to} already leads {}", text::groups(led)));
         }
-        Ok(self.report(&outcomes, began))
+        Ok(self.finish(&outcomes, began).await)
     }
 
     /// Returns the state of the groups, which is `views` at first. Waits briefly if the target host
@@ -168,7 +169,8 @@ impl<S: Admin> Operator<'_, S> {
         &self,
         groups: &[Arc<Group>],
         before: &GroupView,
-        (one, outcome): Outcome,
+        one: &Succession,
+        outcome: Result<String, HandoverError>,
     ) -> Result<(), Error> {
         let (name, leader) = (&one.group, &one.from);
         if let Ok(new) | Err(HandoverError::OtherLeader { leader: new, .. }) = &outcome {
@@ -192,9 +194,18 @@ impl<S: Admin> Operator<'_, S> {
         }
     }
 
+    /// Prints the `outcomes` of several groups, and waits until the new leaders have voters. Returns
+    /// whether all moves have succeeded.
+    pub(super) async fn finish(&self, outcomes: &[Outcome], began: Instant) -> bool {
+        let has_worked = self.report(outcomes, began);
+        self.wait_for_voters(outcomes.iter().map(|(one, _)| one))
+            .await;
+        has_worked
+    }
+
     /// Prints how many groups moved between each pair of hosts, and which moves failed. Returns
     /// whether all succeeded.
-    pub(super) fn report(&self, outcomes: &[Outcome], began: Instant) -> bool {
+    fn report(&self, outcomes: &[Outcome], began: Instant) -> bool {
         let mut moved: BTreeMap<(&str, &str), Vec<&str>> = BTreeMap::new();
         let mut failed = Reasons::new();
         for (one, outcome) in outcomes {

@@ -25,7 +25,7 @@ use super::status::reader::leads;
 use super::status::{WATCH_INTERVAL, poll_interval};
 use super::*;
 use crate::cli::style::Style;
-use crate::operate::group::view::Lock;
+use crate::operate::group::view::{HostRole, Lock};
 use crate::operate::render::layout::Layout;
 use crate::status::{
     AddressConflict, GroupReport, RefusedReload, Role as Own, Transition, UnansweredAddress,

@@ -1,9 +1,11 @@
 //! Driver: the polling loop in which commands wait for the daemons. It stops when no group is
 //! pending any more, or when there has been no progress for a while.
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use tokio::signal::ctrl_c;
 use tokio::time::{Instant, sleep};
 use vip_core::election::call::{Failure, FailureKind};
@@ -26,9 +28,13 @@ pub(super) const READY_TIMEOUT: Duration = Duration::from_secs(5);
 /// The minimum pause between two polls, and therefore the resolution of measured handover times.
 const MIN_POLL_PAUSE: Duration = Duration::from_millis(20);
 
-/// The pause after a poll, as a multiple of that poll's duration. This limits the load on the
-/// store, because leaders step down if it responds too slowly.
+/// The pause after a read that shows pending groups, as a multiple of the time spent on those
+/// groups. This limits the load on the store, because leaders step down if it responds too slowly.
 const PAUSE_FACTOR: u32 = 4;
+
+/// How many pending groups are read at a time. After the daemons have finished, a command still
+/// sits out the pause after one such read.
+const GROUPS_PER_READ: usize = 128;
 
 /// Calls `poll`, which returns a count of pending items and a value, until the count is zero or has
 /// not decreased for `timeout`. Returns the last value.
@@ -39,25 +45,34 @@ pub(super) async fn until<T>(
     timeout: Duration,
     mut poll: impl AsyncFnMut() -> Result<(usize, T), Failure>,
 ) -> Result<T, Failure> {
+    repeat(timeout, async || {
+        let began = Instant::now();
+        let (open, seen) = poll().await?;
+        Ok((open, began.elapsed() * PAUSE_FACTOR, seen))
+    })
+    .await
+}
+
+/// Like [`until`], but `poll` also returns the pause before the next call.
+async fn repeat<T>(
+    timeout: Duration,
+    mut poll: impl AsyncFnMut() -> Result<(usize, Duration, T), Failure>,
+) -> Result<T, Failure> {
     let (mut fewest, mut progressed, mut has_failed) = (usize::MAX, Instant::now(), false);
     loop {
-        let began = Instant::now();
         let seen = poll().await;
         let is_new_failure = !std::mem::replace(&mut has_failed, seen.is_err()) && has_failed;
         let (is_over, pause) = match &seen {
-            Ok((open, _)) => {
+            Ok((open, pause, _)) => {
                 if *open < fewest {
                     (fewest, progressed) = (*open, Instant::now());
                 }
-                (
-                    *open == 0,
-                    MIN_POLL_PAUSE.max(began.elapsed() * PAUSE_FACTOR),
-                )
+                (*open == 0, MIN_POLL_PAUSE.max(*pause))
             }
             Err(failure) => (failure.kind != FailureKind::Unavailable, POLL_INTERVAL),
         };
         if is_over || progressed.elapsed() >= timeout && !is_new_failure {
-            return seen.map(|(_, seen)| seen);
+            return seen.map(|(.., seen)| seen);
         }
         sleep(pause).await;
     }
@@ -83,6 +98,17 @@ pub(super) async fn interruptible<T>(
         result = waiting => result,
         () = interrupted() => Err(Error::Refused("interrupted".to_owned())),
     }
+}
+
+/// Runs `work` to completion, and then fails with "interrupted" if the operator has pressed Ctrl-C
+/// meanwhile.
+pub(super) async fn completing(work: impl Future<Output = ()>) -> Result<(), Error> {
+    let mut work = pin!(work);
+    let result = interruptible(work.as_mut().map(Ok)).await;
+    if result.is_err() {
+        work.await;
+    }
+    result
 }
 
 impl<S: Admin> Operator<'_, S> {
@@ -123,6 +149,9 @@ impl<S: Admin> Operator<'_, S> {
 
     /// Polls the groups in `open`, and drops each one as soon as `is_open` returns false for it.
     /// Returns the groups that remain after no progress was made for `timeout`.
+    ///
+    /// Only reads of groups that turn out to be pending cause a pause. So once the daemons have
+    /// finished, the remaining groups are read at full speed.
     pub(super) async fn settle<T: AsRef<str>>(
         &self,
         timeout: Duration,
@@ -130,13 +159,24 @@ impl<S: Admin> Operator<'_, S> {
         mut is_open: impl FnMut(&mut T, &GroupState) -> bool,
     ) -> Result<Vec<T>, Failure> {
         let poll = async || {
-            if !open.is_empty() {
-                let groups = Vec::from_iter(open.iter().map(T::as_ref));
+            let (mut pending, mut pause) = (0, Duration::ZERO);
+            while pending < open.len() {
+                if !pause.is_zero() {
+                    sleep(pause).await;
+                }
+                let (began, next) = (
+                    Instant::now(),
+                    pending..open.len().min(pending + GROUPS_PER_READ),
+                );
+                let groups = Vec::from_iter(open[next.clone()].iter().map(T::as_ref));
                 let mut states = self.inspector.states(&groups).await?.into_iter();
-                open.retain_mut(|one| states.next().is_none_or(|now| is_open(one, &now)));
+                let is_done = |one: &mut T| states.next().is_some_and(|now| !is_open(one, &now));
+                let left = next.len() - open.extract_if(next.clone(), is_done).count();
+                pause = (began.elapsed() * PAUSE_FACTOR).mul_f64(left as f64 / next.len() as f64);
+                pending += left;
             }
-            Ok((open.len(), ()))
+            Ok((pending, pause, ()))
         };
-        until(timeout, poll).await.map(|()| open)
+        repeat(timeout, poll).await.map(|()| open)
     }
 }

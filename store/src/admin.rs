@@ -4,6 +4,7 @@
 //! A command only writes a request into the store. The daemons, which already watch their groups'
 //! keys, carry the request out.
 
+mod concurrent;
 mod edit;
 mod group;
 mod hosts;
@@ -15,6 +16,7 @@ use std::time::Duration;
 use vip_core::election::call::Failure;
 use vip_core::election::lock::{LockRead, LockState};
 
+pub use self::concurrent::in_parts;
 pub use self::edit::Edit;
 pub use self::group::{Attribution, GroupEntries, GroupState, Ownership, RegularKey, TriggerKey};
 pub(crate) use self::hosts::service_id;
@@ -148,6 +150,18 @@ pub trait Admin {
         timeout: Duration,
     ) -> Vec<Result<u64, Failure>>;
 
+    /// Like [`edit`](Self::edit), but sends several batches at once. This is for commands; a daemon
+    /// must keep its connections free for the elections.
+    async fn edit_concurrently(
+        &self,
+        activity: &str,
+        edits: &[Edit<'_>],
+        timeout: Duration,
+    ) -> Vec<Result<u64, Failure>> {
+        let parts = in_parts(edits, |some| self.edit(activity, some, timeout));
+        parts.await.concat()
+    }
+
     /// Writes this host's report for each of the given groups. Other hosts use the reports to
     /// assess whether a failover would work.
     async fn write_reports(
@@ -211,7 +225,7 @@ pub trait Admin {
             annotation: Some((requester_key(group), attribution.clone())),
             ..Edit::put(group, request_key(group), to.unwrap_or_default()).if_at(0)
         }));
-        let mut results = self.edit(SWITCHOVER, &edits, timeout).await;
+        let mut results = self.edit_concurrently(SWITCHOVER, &edits, timeout).await;
         // A refused transaction has changed nothing, so repeating it is safe.
         let refused = edits.into_iter().zip(&mut results);
         let (edits, places): (Vec<_>, Vec<_>) = refused
@@ -227,7 +241,7 @@ pub trait Admin {
             })
             .unzip();
         if !edits.is_empty() {
-            let repeated = self.edit(SWITCHOVER, &edits, timeout).await;
+            let repeated = self.edit_concurrently(SWITCHOVER, &edits, timeout).await;
             for (place, result) in places.into_iter().zip(repeated) {
                 *place = result;
             }
@@ -235,16 +249,17 @@ pub trait Admin {
         results
     }
 
-    /// Withdraws the switchover request that was written at `index`. Fails with `Changed` if that
-    /// request no longer exists.
-    async fn withdraw_switchover(
+    /// Withdraws switchover requests. Each item of `requests` is a group, and the index at which its
+    /// request was written. Returns one result for each: `Changed` if the request no longer exists.
+    async fn withdraw_switchovers(
         &self,
-        group: &str,
-        index: u64,
+        requests: &[(&str, u64)],
         timeout: Duration,
-    ) -> Result<(), Failure> {
-        let edit = Edit::delete(group, request_key(group)).if_at(index);
-        edit_all(self, "withdraw the switchover request", &[edit], timeout).await
+    ) -> Vec<Result<(), Failure>> {
+        let delete = |&(group, index)| Edit::delete(group, request_key(group)).if_at(index);
+        let edits = Vec::from_iter(requests.iter().map(delete));
+        let results = self.edit_concurrently("withdraw the switchover request", &edits, timeout);
+        Vec::from_iter(results.await.into_iter().map(|result| result.map(drop)))
     }
 
     /// Drains a host in one group, which bars the host from leading it.
@@ -279,8 +294,11 @@ pub trait Admin {
         timeout: Duration,
     ) -> Result<(), Failure> {
         let drain = |&group| Edit::put(group, drain_key(group, host), attribution.to_bytes());
-        let edits = Vec::from_iter(groups.iter().map(drain));
-        edit_all(self, &format!("drain {host}"), &edits, timeout).await
+        let (activity, edits) = (
+            format!("drain {host}"),
+            Vec::from_iter(groups.iter().map(drain)),
+        );
+        first_failure(self.edit_concurrently(&activity, &edits, timeout).await)
     }
 
     /// Bars a host from leading any of its groups (a drain), by writing a single key.
@@ -309,8 +327,11 @@ pub trait Admin {
         timeout: Duration,
     ) -> Result<(), Failure> {
         let resume = |&group| Edit::delete(group, drain_key(group, host));
-        let edits = Vec::from_iter(groups.iter().map(resume));
-        edit_all(self, &format!("resume {host}"), &edits, timeout).await
+        let (activity, edits) = (
+            format!("resume {host}"),
+            Vec::from_iter(groups.iter().map(resume)),
+        );
+        first_failure(self.edit_concurrently(&activity, &edits, timeout).await)
     }
 
     /// Removes the host-wide drain written by [`drain_everywhere`](Self::drain_everywhere), if any.
@@ -393,7 +414,10 @@ async fn edit_all(
     edits: &[Edit<'_>],
     timeout: Duration,
 ) -> Result<(), Failure> {
-    let results = store.edit(activity, edits, timeout).await;
+    first_failure(store.edit(activity, edits, timeout).await)
+}
+
+fn first_failure(results: Vec<Result<u64, Failure>>) -> Result<(), Failure> {
     results.into_iter().try_for_each(|result| result.map(drop))
 }
 

@@ -68,6 +68,8 @@ pub(crate) fn trials<S: Server>() -> Vec<Trial> {
         operators::read_groups_returns_leader_and_candidates,
         operators::drain_fails_if_replacement_host_is_drained,
         operators::forced_failover_fails_if_lock_changed_since_read,
+        operators::many_switchover_requests_each_get_their_own_result,
+        operators::only_patronis_key_is_marked_foreign_among_many,
         sharing::shared_session_survives_until_last_group_leaves,
         sharing::rejected_change_does_not_fail_rest_of_batch,
         sharing::shared_prefix_watch_wakes_only_changed_group,

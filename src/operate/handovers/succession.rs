@@ -10,6 +10,7 @@ use vip_store::admin::GroupState;
 
 use super::hooks::HookWatch;
 use super::timer::{Handover, HandoverTimer};
+use super::vouched::lacks_voters;
 use crate::operate::group::view::GroupView;
 use crate::operate::refuse;
 use crate::operate::text::one_line;
@@ -39,6 +40,9 @@ pub(crate) struct Succession {
     pub(crate) hooks: HookWatch,
     /// Whether the latest read did not yet show an active new leader; `true` before the first read.
     pub(super) is_pending: bool,
+    /// Whether the old leader had voters, and the latest read shows that it has stepped down, but no
+    /// voters of a new leader.
+    pub(super) awaits_voters: bool,
 }
 
 /// The progress of the old leader's wait for vip-manager to remove the VIP, as shown by the trigger
@@ -124,6 +128,7 @@ impl Succession {
             removal: Removal::NotSeen,
             hooks: HookWatch::new(view),
             is_pending: true,
+            awaits_voters: false,
         }
     }
 
@@ -177,6 +182,9 @@ impl Succession {
         let has_moved_on = first.is_some() && first != now.lock.holder();
         let is_awaited =
             lacks_sign || self.hooks.is_promoting() || has_moved_on && self.hooks.may_explain();
+        self.awaits_voters = self.activity_records.lists_voters
+            && now.lock.holder() != self.session.as_ref()
+            && lacks_voters(now);
         self.is_pending = (is_awaited || !is_held && self.expects_leader && has_candidates)
             && !self.hooks.fails_repeatedly();
         self.is_pending
@@ -214,7 +222,7 @@ pub(crate) fn is_leader_or_candidate(host: &str, state: &GroupState) -> bool {
 ///
 /// A host whose session has ended still counts if the lock has a voter list. The peers on that list
 /// can let the host keep the VIP without a session.
-fn leader(lock: &LockState) -> Option<&str> {
+pub(super) fn leader(lock: &LockState) -> Option<&str> {
     match lock {
         LockState::Abandoned { value, .. } if value == VACANT => None,
         LockState::Held { value, .. }
@@ -231,7 +239,7 @@ fn leader(lock: &LockState) -> Option<&str> {
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use std::num::NonZero;
 
     use vip_core::election::voters::ListNumber;
@@ -241,7 +249,10 @@ mod tests {
     use super::*;
     use crate::operate::handovers::tests::below;
 
-    fn held_by_web2(has_list: bool, moved_to: Option<&str>) -> GroupState {
+    pub(in crate::operate::handovers) fn held_by_web2(
+        has_list: bool,
+        moved_to: Option<&str>,
+    ) -> GroupState {
         GroupState {
             lock: LockState::Held {
                 by: SessionId::new("next"),

@@ -4,83 +4,100 @@
 //! An operator may stop Consul on a host as soon as its groups have moved. If that was Consul's
 //! Raft leader, the store is unavailable for seconds, and only leaders with voters keep their VIPs.
 
-use std::sync::Arc;
+use vip_store::admin::{Admin, GroupState};
 
-use vip_store::admin::Admin;
-
-use crate::config::Group;
+use super::succession::{Succession, leader};
+use crate::operate::Operator;
 use crate::operate::wait::READY_TIMEOUT;
-use crate::operate::{Error, GroupView, HostRole, Operator};
 
 impl<S: Admin> Operator<'_, S> {
-    /// Reads the state of `groups`, and passes it to `command`, which moves their leaders. Then, in
-    /// each group whose old leader had voters (peers that extend its lease), waits until the new
-    /// leader has some too.
-    pub(crate) async fn moving_leaders<T>(
-        &self,
-        groups: &[Arc<Group>],
-        command: impl AsyncFnOnce(Vec<GroupView>) -> Result<T, Error>,
-    ) -> Result<T, Error> {
-        let before = self.views(groups).await?;
-        let groups = groups.iter().zip(&before);
-        let vouched = groups.filter(|(_, view)| !view.voters.is_empty());
-        let vouched = Vec::from_iter(vouched.map(|(group, _)| Arc::clone(group)));
-        let done = command(before).await?;
-        let open = |views: &[GroupView]| views.iter().filter(|view| lacks_voters(view)).count();
-        if !vouched.is_empty() {
-            let _ = self.views_when(&vouched, None, READY_TIMEOUT, open).await;
-        }
-        Ok(done)
+    /// In each of the `moved` groups whose old leader had voters (peers that extend its lease),
+    /// waits briefly until the new leader has some too. Groups that were already seen with voters
+    /// are not read again.
+    pub(crate) async fn wait_for_voters(&self, moved: impl IntoIterator<Item = &Succession>) {
+        let open = Vec::from_iter(moved.into_iter().filter(|one| one.awaits_voters));
+        let _ = self
+            .settle(READY_TIMEOUT, open, |_, now| lacks_voters(now))
+            .await;
     }
 }
 
 /// Returns whether a group has no voters (peers that extend the leader's lease), although it has a
 /// host that could become one.
-///
-/// The group need not show a leader. Right after a handover, the new leader may not have noticed
-/// its role yet.
-fn lacks_voters(view: &GroupView) -> bool {
-    let vouches = |role| matches!(role, HostRole::Candidate | HostRole::Witness);
-    let has_others = view.hosts.iter().any(|host| vouches(host.role));
-    view.voters.is_empty() && (has_others || !view.members.is_empty())
+pub(super) fn lacks_voters(now: &GroupState) -> bool {
+    let entries = &now.entries.read;
+    let is_other = |host: &String| leader(&now.lock) != Some(host);
+    let lists = entries.voters.iter().map(|read| &read.voters);
+    let mut voters = lists
+        .filter(|list| Some(list.number) == now.lock.list())
+        .flat_map(|list| &list.hosts);
+    let live = entries.candidates.iter().chain(&entries.witnesses);
+    let members = entries
+        .members
+        .iter()
+        .filter(|member| member.machine.is_some());
+    let mut hosts = live
+        .map(|entry| &entry.value)
+        .chain(members.map(|member| &member.value));
+    !voters.any(|voter| is_other(&voter.value)) && hosts.any(is_other)
 }
 
 #[cfg(test)]
 mod tests {
+    use vip_core::election::lock::LockState;
+    use vip_core::election::session::SessionId;
+    use vip_store::entries::{self, Entry};
+
     use super::*;
-    use crate::operate::HostView;
-    use crate::operate::group::local_only;
+    use crate::operate::handovers::succession::tests::held_by_web2;
+
+    /// Returns a group that web2 leads with voter list 1, and that has these further keys.
+    fn group(keys: &[(&str, &str)]) -> GroupState {
+        let keys = keys
+            .iter()
+            .chain(&[("candidates/web2", LIVE)])
+            .map(|(name, value)| {
+                let entry = Entry {
+                    value: value.as_bytes().to_vec(),
+                    session: Some(SessionId::new(*name)),
+                    index: 1,
+                };
+                (format!("g/{name}"), entry)
+            });
+        let (read, ignored) = entries::read("g", 1, keys);
+        assert_eq!(ignored, [""; 0]);
+        let mut now = held_by_web2(true, None);
+        now.entries.read = read;
+        now
+    }
+
+    const LIVE: &str = r#"{"priority":0,"lock_delay_ms":1}"#;
 
     #[test]
     fn handover_waits_until_an_available_peer_extends_new_leaders_lease() {
-        let lacks_with = |leader: Option<&str>, role: HostRole, voters: &[&str]| {
-            let host = |host: &str, role| HostView {
-                host: host.to_owned(),
-                role,
-                since: None,
-                node: None,
-                priority: Some(0),
-                fit: true,
-                health: String::new(),
-                states: Vec::new(),
-                drained: false,
-                here: false,
-            };
-            let mut view = local_only::view("vip/web", "", None);
-            view.leader = leader.map(str::to_owned);
-            view.voters = voters.iter().map(ToString::to_string).collect();
-            view.hosts = vec![host("web1", HostRole::Leader), host("web2", role)];
-            lacks_voters(&view)
+        let standby = ("candidates/web1", LIVE);
+        let lacks_with_list = |number: u32, host: &str| {
+            let hosts = format!(r#"{{"{host}":"{:016}"}}"#, 1);
+            let list = format!(r#"{{"number":{number},"lock_delay_ms":1,"hosts":{hosts}}}"#);
+            lacks_voters(&group(&[standby, ("voters", &list)]))
         };
-        let lacks = |role, voters: &[&str]| lacks_with(Some("web1"), role, voters);
-        assert!(lacks(HostRole::Candidate, &[]));
-        assert!(lacks(HostRole::Witness, &[]));
-        assert!(!lacks(HostRole::Candidate, &["web2"]));
-        assert!(!lacks(HostRole::Standby, &[]), "it is no member");
-        let mut view = local_only::view("vip/web", "", None);
-        view.members = vec!["web2".to_owned()];
-        assert!(lacks_voters(&view), "a drained host vouches, too");
-        let next = lacks_with(None, HostRole::Candidate, &[]);
-        assert!(next, "it is about to lead");
+        assert!(lacks_voters(&group(&[standby])));
+        assert!(lacks_voters(&group(&[("witnesses/web1", LIVE)])));
+        assert!(!lacks_with_list(1, "web1"));
+        assert!(lacks_with_list(1, "web2"), "the list has only the leader");
+        assert!(
+            lacks_with_list(2, "web1"),
+            "the list is an earlier leader's"
+        );
+        assert!(!lacks_voters(&group(&[])), "no host could vouch");
+        let member = format!(
+            r#"{{"peer":"192.0.2.1:1","secret":"{:064}","machine":"{:016}"}}"#,
+            1, 1
+        );
+        let drained = group(&[("members/web1", &member)]);
+        assert!(lacks_voters(&drained), "a drained host vouches, too");
+        let mut released = group(&[]);
+        released.lock = LockState::Released { index: 9 };
+        assert!(lacks_voters(&released), "web2 is about to lead");
     }
 }

@@ -48,12 +48,10 @@ impl<S: Admin> Operator<'_, S> {
             self.until_prepared(&groups, to).await
         };
         if let Err(error) = interruptible(preparing).await {
-            for (group, index) in groups.iter().zip(requests) {
-                let _ = self
-                    .store()
-                    .withdraw_switchover(group.name(), index, REQUEST_TIMEOUT)
-                    .await;
-            }
+            let written = Vec::from_iter(groups.iter().map(|group| group.name()).zip(requests));
+            self.store()
+                .withdraw_switchovers(&written, REQUEST_TIMEOUT)
+                .await;
             return Err(error);
         }
         self.print_line(&format!(
@@ -92,9 +90,9 @@ impl<S: Admin> Operator<'_, S> {
         match entries.await?.read.request {
             Some(earlier) if earlier.to.as_deref() == Some(to) => return Ok(earlier.index),
             Some(earlier) => {
-                store
-                    .withdraw_switchover(name, earlier.index, REQUEST_TIMEOUT)
-                    .await?
+                let earlier = [(name, earlier.index)];
+                let withdrawn = store.withdraw_switchovers(&earlier, REQUEST_TIMEOUT).await;
+                withdrawn.into_iter().collect::<Result<(), _>>()?;
             }
             None => {}
         }

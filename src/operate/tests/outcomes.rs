@@ -52,6 +52,12 @@ struct Store {
     is_drained: Cell<bool>,
     reads: Cell<usize>,
     reads_before_write: Cell<usize>,
+    /// The number of groups in each call that has written switchover requests.
+    request_calls: RefCell<Vec<usize>>,
+    /// How many groups were read, in total, after the daemons had reacted.
+    groups_read_after_result: Cell<usize>,
+    /// How long the store takes to read each group.
+    time_per_group: Duration,
     has_shown_result: Cell<bool>,
     outage: Outage,
 }
@@ -62,17 +68,21 @@ impl Store {
         let written_at = self.written_at.get();
         self.reads_before_write
             .update(|reads| reads + usize::from(written_at.is_none()));
-        let has_result = written_at.is_some_and(|at| at.elapsed().as_millis() >= 100);
         let fails = match self.outage {
             Outage::Never => false,
             Outage::Read(failing) => number == failing,
             Outage::AfterWrite => written_at.is_some(),
-            Outage::AfterResult => self.has_shown_result.replace(has_result),
+            Outage::AfterResult => self.has_shown_result.replace(self.has_result()),
         };
         match fails {
             true => Err(Failure::new(FailureKind::Unavailable, "no answer")),
             false => Ok(value),
         }
+    }
+
+    fn has_result(&self) -> bool {
+        let written_at = self.written_at.get();
+        written_at.is_some_and(|at| at.elapsed().as_millis() >= 100)
     }
 
     fn write(&self, is_drained: bool) -> Result<(), Failure> {
@@ -160,7 +170,13 @@ impl Admin for Store {
     }
 
     async fn read_groups(&self, groups: &[&str], _: Duration) -> Result<Vec<GroupState>, Failure> {
-        self.answer(groups.iter().map(|group| self.state(group)).collect())
+        let counted = if self.has_result() { groups.len() } else { 0 };
+        self.groups_read_after_result.update(|read| read + counted);
+        let states = self.answer(groups.iter().map(|group| self.state(group)).collect());
+        if !self.time_per_group.is_zero() {
+            tokio::time::sleep(self.time_per_group * u32::try_from(groups.len()).unwrap()).await;
+        }
+        states
     }
 
     async fn read_host_drains(
@@ -209,6 +225,7 @@ impl Admin for Store {
         _: &str,
         _: Duration,
     ) -> Vec<Result<u64, Failure>> {
+        self.request_calls.borrow_mut().push(planned_moves.len());
         self.requests
             .borrow_mut()
             .extend(planned_moves.iter().map(|request| request.0.to_owned()));
@@ -218,9 +235,15 @@ impl Admin for Store {
             .collect()
     }
 
-    async fn withdraw_switchover(&self, group: &str, _: u64, _: Duration) -> Result<(), Failure> {
-        self.requests.borrow_mut().remove(group);
-        Ok(())
+    async fn withdraw_switchovers(
+        &self,
+        requests: &[(&str, u64)],
+        _: Duration,
+    ) -> Vec<Result<(), Failure>> {
+        for (group, _) in requests {
+            self.requests.borrow_mut().remove(*group);
+        }
+        vec![Ok(()); requests.len()]
     }
 
     async fn drain(
@@ -380,6 +403,9 @@ fn inspector(daemons: Daemons, outage: Outage) -> Inspector<Store> {
         )),
         reads: Cell::default(),
         reads_before_write: Cell::default(),
+        request_calls: RefCell::default(),
+        groups_read_after_result: Cell::default(),
+        time_per_group: Duration::ZERO,
         has_shown_result: Cell::default(),
         outage,
     };
@@ -537,6 +563,54 @@ async fn switchover_and_drain_read_the_groups_once_before_writing() {
         // One request reads the groups, and one checks whether their keys are another program's.
         let reads = operator.store().reads_before_write.get();
         assert_eq!(reads, 2 + SHARED_READS, "{command:?}");
+    }
+}
+
+/// Runs `command` for 1,000 groups against a store that needs a second to read them all. Returns
+/// the store, and the time from the command's write until its end.
+async fn play_with_many_groups(command: &OperatorCommand, daemons: Daemons) -> (Store, Duration) {
+    let mut inspector = inspector(daemons, Outage::Never);
+    inspector.client.time_per_group = Duration::from_millis(1);
+    let operator = Operator {
+        inspector,
+        groups: &config(1000).groups,
+        context: &CommandContext {
+            consent: Consent::NoTerminal,
+            who: "ada@desk",
+            has_daemon: false,
+        },
+    };
+    PRINTED.set(Some(String::new()));
+    assert!(operator.execute(command).await.unwrap(), "{command:?}");
+    let store = operator.inspector.client;
+    let took = store.written_at.get().unwrap().elapsed();
+    (store, took)
+}
+
+#[tokio::test(start_paused = true)]
+async fn switchover_of_many_groups_writes_all_requests_at_once() {
+    let command = OperatorCommand::Switchover {
+        to: Some("web2".to_owned()),
+        groups: Vec::new(),
+    };
+    let (store, _) = play_with_many_groups(&command, Daemons::Follow).await;
+    assert_eq!(store.request_calls.take(), [1000]);
+    assert_eq!(store.groups_read_after_result.get(), 1000);
+}
+
+#[tokio::test(start_paused = true)]
+async fn command_reads_finished_groups_once_and_without_pauses() {
+    let host = || Some("web1".to_owned());
+    for (command, daemons) in [
+        (OperatorCommand::Drain(host()), Daemons::Follow),
+        (OperatorCommand::Resume(host()), Daemons::HaveFollowed),
+    ] {
+        let (store, took) = play_with_many_groups(&command, daemons).await;
+        // `drain` reads one more group, to check the store's quorum.
+        let read = store.groups_read_after_result.get();
+        assert!((1000..=1001).contains(&read), "{command:?}: {read}");
+        // The time is simulated: one second of reading, and one early read with its pause.
+        assert!(took < Duration::from_secs(2), "{command:?}: {took:?}");
     }
 }
 

@@ -19,7 +19,7 @@ use super::seen::{Found, Keys};
 use super::txn::{Compare, NO_LEASE, Op, Txn};
 use crate::admin::{
     Admin, Attribution, Check, Edit, Freshness, GroupEntries, GroupState, Instance, Ownership,
-    RegularKey, Session, TriggerKey,
+    RegularKey, Session, TriggerKey, in_parts,
 };
 use crate::entries::{HOST_DRAINS, voters_key};
 use crate::explanation::failure;
@@ -55,21 +55,9 @@ impl Admin for Client {
         groups: &[&str],
         timeout: Duration,
     ) -> Result<Vec<GroupState>, Failure> {
-        let mut states = Vec::new();
-        for some in groups.chunks(OPERATIONS / 2) {
-            let sets = Vec::from_iter(some.iter().copied().flat_map(Keys::of_group));
-            let mut found = self
-                .read_together(&sets, Read::Linearizable, timeout)
-                .await?
-                .into_iter();
-            states.extend(some.iter().map_while(|group| {
-                Some(GroupState {
-                    lock: found.next()?.lock(group).state,
-                    entries: group_entries(group, found.next()?),
-                })
-            }));
-        }
-        Ok(states)
+        let parts = in_parts(groups, |some| self.read_states(some, timeout)).await;
+        let parts: Vec<_> = parts.into_iter().collect::<Result<_, _>>()?;
+        Ok(parts.into_iter().flatten().collect())
     }
 
     async fn watch_lock(
@@ -137,8 +125,10 @@ impl Admin for Client {
         locks: Vec<(&str, &mut LockState)>,
         timeout: Duration,
     ) -> Result<(), Failure> {
+        let keys = Vec::from_iter(locks.iter().map(|(key, _)| *key));
+        let patronis = self.patroni_keys(&keys, timeout).await?;
         for (key, state) in locks {
-            if self.has_patronis_siblings(key, timeout).await? == Some(true) {
+            if patronis.contains(key) {
                 *state = Owner::Patroni.lock_state(key, state, delete_command(key));
             }
         }
@@ -210,6 +200,29 @@ impl Admin for Client {
 }
 
 impl Client {
+    /// Reads the groups in batches, one after another.
+    async fn read_states(
+        &self,
+        groups: &[&str],
+        timeout: Duration,
+    ) -> Result<Vec<GroupState>, Failure> {
+        let mut states = Vec::new();
+        for some in groups.chunks(OPERATIONS / 2) {
+            let sets = Vec::from_iter(some.iter().copied().flat_map(Keys::of_group));
+            let mut found = self
+                .read_together(&sets, Read::Linearizable, timeout)
+                .await?
+                .into_iter();
+            states.extend(some.iter().map_while(|group| {
+                Some(GroupState {
+                    lock: found.next()?.lock(group).state,
+                    entries: group_entries(group, found.next()?),
+                })
+            }));
+        }
+        Ok(states)
+    }
+
     /// Executes the transactions in batches. For each transaction, returns the index at which it
     /// was written, or `Changed` if its conditions did not hold.
     async fn run_edits(

@@ -92,3 +92,55 @@ pub(super) async fn forced_failover_fails_if_lock_changed_since_read(server: imp
         "{left:?}"
     );
 }
+
+pub(super) async fn many_switchover_requests_each_get_their_own_result(server: impl Server) {
+    const BUSY: usize = 150;
+    let admin = server.admin();
+    let keys = Vec::from_iter((0..300).map(|number| format!("vip/{number}")));
+    let keys = Vec::from_iter(keys.iter().map(String::as_str));
+    server.put(&format!("{}/switchover", keys[BUSY]), "host1");
+    let orders = Vec::from_iter(keys.iter().map(|key| (*key, key.strip_prefix("vip/"))));
+    let written = admin.request_switchovers(&orders, "ada", LIMIT).await;
+    let requests = async || {
+        let states = admin.read_groups(&keys, LIMIT).await.unwrap();
+        Vec::from_iter(states.into_iter().map(|state| state.entries.read.request))
+    };
+    let mut own = Vec::new();
+    for (number, (written, request)) in written.into_iter().zip(requests().await).enumerate() {
+        let request = request.unwrap();
+        if number == BUSY {
+            assert_eq!(written.unwrap_err().kind, FailureKind::Changed);
+            own.push((keys[number], request.index + 1000));
+        } else {
+            assert_eq!(request.to, Some(number.to_string()));
+            assert_eq!(written.unwrap(), request.index);
+            own.push((keys[number], request.index));
+        }
+    }
+    assert_eq!(own.len(), keys.len());
+    let withdrawn = admin.withdraw_switchovers(&own, LIMIT).await;
+    for (number, request) in requests().await.into_iter().enumerate() {
+        let stays = number == BUSY;
+        assert_eq!(
+            (withdrawn[number].is_err(), request.is_some()),
+            (stays, stays)
+        );
+    }
+}
+
+pub(super) async fn only_patronis_key_is_marked_foreign_among_many(server: impl Server) {
+    for key in [
+        "pg/70/initialize",
+        "pg/70/config",
+        "pg/3/initialize",
+        "pg/4/config",
+    ] {
+        server.put(key, "7");
+    }
+    let keys = Vec::from_iter((0..100).map(|number| format!("pg/{number}/leader")));
+    let mut locks = vec![LockState::Missing; keys.len()];
+    let each = keys.iter().map(String::as_str).zip(&mut locks).collect();
+    server.admin().mark_foreign(each, LIMIT).await.unwrap();
+    let marked = (0..keys.len()).filter(|number| locks[*number] != LockState::Missing);
+    assert_eq!(Vec::from_iter(marked), [70]);
+}
