@@ -5,7 +5,7 @@
 
 pub(super) mod checks;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::mem::ManuallyDrop;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -13,14 +13,14 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use tokio::runtime::Runtime;
 use vip_base::calendar::rfc3339;
 use vip_core::election::call::{Failure, FailureKind};
-use vip_store::admin::{Admin, Edit, GroupState};
+use vip_core::election::pause::Pause;
+use vip_store::admin::{Admin, Edit, in_parts};
 use vip_store::entries::pause::PauseNote;
 use vip_store::history::PauseEvent;
 
 use self::checks::Support;
 use super::consent::{Consent, confirm};
 use super::group::inspect::{Inspector, REQUEST_TIMEOUT};
-use super::group::view::GroupView;
 use super::pick::listed;
 use super::wait::{self, HANDOVER_TIMEOUT, READY_TIMEOUT, interruptible};
 use super::{
@@ -34,8 +34,8 @@ use crate::status::pause::PauseReport;
 use crate::status::verdict::drift::Settings;
 use crate::wording;
 
-/// How often `pause` tries to write a key that changes between its read and its write.
-const MAX_ATTEMPTS: usize = 5;
+/// How often `pause` tries to write a key that is not in the expected state.
+const MAX_ATTEMPTS: usize = 6;
 
 /// What an operator wants to do with the pause of some groups.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -101,11 +101,9 @@ impl<'a> PausePlan<'a> {
                 PauseCommand::Unpause => operator.check_unpause(&groups, config.spread).await,
             }
         })?;
-        let groups = groups.into_iter();
+        let (groups, keys) = (groups.into_iter(), BTreeSet::from_iter(keys));
         Ok(Self {
-            groups: Vec::from_iter(
-                groups.filter(|group| keys.iter().any(|key| key == group.name())),
-            ),
+            groups: Vec::from_iter(groups.filter(|group| keys.contains(group.name()))),
             is_complete: active.missing == 0 || !names.is_empty(),
             inspector: operator.inspector,
             command,
@@ -146,10 +144,10 @@ impl Operator<'_, AdminClient> {
     async fn check_pause(&self, groups: &[Arc<Group>]) -> Result<Vec<String>, Error> {
         // A daemon that has just started needs a moment to register.
         let poll = async || {
-            let (views, states) = self.views_and_states(groups).await?;
+            let (views, entries) = self.inspector.read_views_and_entries(groups).await?;
             let mut doubts = BTreeMap::<_, Vec<_>>::new();
-            for (view, state) in views.iter().zip(&states) {
-                for doubt in checks::doubtful_hosts(view, &state.entries.read, time_of_day()) {
+            for (view, entries) in views.iter().zip(&entries) {
+                for doubt in checks::doubtful_hosts(view, entries, time_of_day()) {
                     doubts.entry(doubt).or_default().push(view.group.clone());
                 }
             }
@@ -193,17 +191,18 @@ impl Operator<'_, AdminClient> {
         groups: &[Arc<Group>],
         spreads: bool,
     ) -> Result<Vec<String>, Error> {
-        let (views, states) = wait::read(async || self.views_and_states(groups).await).await?;
+        let read = async || self.inspector.read_views_and_entries(groups).await;
+        let (views, entries) = wait::read(read).await?;
         let all = match spreads {
             true => self.views(self.groups).await?,
             false => Vec::new(),
         };
         let (mut paused, mut effects) = (Vec::new(), Vec::new());
         let spread = checks::spread_after_unpause(all, &views);
-        for ((group, view), state) in groups.iter().zip(&views).zip(&states) {
+        for ((group, view), entries) in groups.iter().zip(&views).zip(&entries) {
             if view.pause.is_some() {
                 paused.push(view.group.clone());
-                let effect = checks::after_unpause(view, &state.entries.read, &Settings::of(group));
+                let effect = checks::after_unpause(view, entries, &Settings::of(group));
                 let effect = effect.or_else(|| spread.get(&view.group).cloned());
                 effects.extend(effect.map(|effect| (group.name(), effect)));
             }
@@ -309,17 +308,23 @@ impl Operator<'_, AdminClient> {
             if open.is_empty() {
                 break;
             }
-            let states = wait::read(async || self.inspector.states(&open).await).await?;
-            let edits = open.iter().zip(&states).map(|(group, state)| {
-                Edit::pause(group, note, state.entries.read.pause.current.as_ref())
-            });
+            // Groups are rarely paused already, so read a key only after a write has found one.
+            let earlier = match attempt {
+                1 => vec![(None, None); open.len()],
+                _ => self.read_pauses(&open).await?,
+            };
+            let edits = open.iter().zip(&earlier);
+            let edits = edits.map(|(group, (pause, _))| Edit::pause(group, note, pause.as_ref()));
             let edits = Vec::from_iter(edits);
-            let written = self.store().edit("pause", &edits, REQUEST_TIMEOUT).await;
-            let tried = std::mem::take(&mut open).into_iter().zip(states);
-            for ((group, state), written) in tried.zip(written) {
+            let written = self
+                .store()
+                .edit_concurrently("pause", &edits, REQUEST_TIMEOUT)
+                .await;
+            let tried = std::mem::take(&mut open).into_iter().zip(earlier);
+            for ((group, (_, report)), written) in tried.zip(written) {
                 match written {
                     Ok(_) => {
-                        replaced.insert(group, PauseReport::of(&state.entries.read, &state.lock));
+                        replaced.insert(group, report);
                     }
                     Err(failure)
                         if failure.kind == FailureKind::Changed && attempt < MAX_ATTEMPTS =>
@@ -331,6 +336,19 @@ impl Operator<'_, AdminClient> {
             }
         }
         result
+    }
+
+    /// Returns the current pause of each group, as it is stored and as it is shown.
+    async fn read_pauses(
+        &self,
+        groups: &[&str],
+    ) -> Result<Vec<(Option<Pause>, Option<PauseReport>)>, Failure> {
+        let states = wait::read(async || self.inspector.states(groups).await).await?;
+        let pauses = states.into_iter().map(|state| {
+            let report = PauseReport::of(&state.entries.read, &state.lock);
+            (state.entries.read.pause.current, report)
+        });
+        Ok(pauses.collect())
     }
 
     /// Ends the pause of all of this operator's groups.
@@ -352,7 +370,10 @@ impl Operator<'_, AdminClient> {
     /// first failure.
     async fn delete_pauses<'g>(&self, groups: &[&'g str]) -> (Vec<&'g str>, Result<(), Failure>) {
         let edits = Vec::from_iter(groups.iter().map(|group| Edit::unpause(group)));
-        let results = self.store().edit("unpause", &edits, REQUEST_TIMEOUT).await;
+        let results = self
+            .store()
+            .edit_concurrently("unpause", &edits, REQUEST_TIMEOUT)
+            .await;
         let each = groups.iter().zip(&results);
         let ended =
             Vec::from_iter(each.filter_map(|(group, result)| result.is_ok().then_some(*group)));
@@ -366,21 +387,15 @@ impl Operator<'_, AdminClient> {
     /// because the pause itself has been changed.
     async fn add_to_history(&self, groups: &[&str], what: String, config: &Config) {
         let (event, all) = (PauseEvent::now(what), config.groups.len());
-        if let Err(failure) = self.store().record_pause(groups, event, all).await {
+        let results = in_parts(groups, |some| {
+            self.store().record_pause(some, event.clone(), all)
+        });
+        if let Some(failure) = results.await.into_iter().find_map(Result::err) {
             warn(&format!(
                 "WARNING: the history was not updated: {}",
                 failure.message
             ));
         }
-    }
-
-    async fn views_and_states(
-        &self,
-        groups: &[Arc<Group>],
-    ) -> Result<(Vec<GroupView>, Vec<GroupState>), Failure> {
-        let keys = Vec::from_iter(groups.iter().map(|group| group.name()));
-        let (views, _) = self.inspector.read_views(groups).await?;
-        Ok((views, self.inspector.states(&keys).await?))
     }
 
     fn print_alike<'g>(&self, messages: impl IntoIterator<Item = (&'g str, String)>) {

@@ -7,6 +7,7 @@ use std::time::Duration;
 use futures_util::StreamExt;
 use futures_util::stream;
 use vip_core::election::call::Failure;
+use vip_core::election::candidate::GroupRead;
 use vip_core::election::lock::LockState;
 use vip_store::admin::{
     Admin, Attribution, Check, Freshness, GroupEntries, GroupState, Instance, Session, TriggerKey,
@@ -82,6 +83,17 @@ impl<S: Admin> Inspector<S> {
         groups: &[Arc<Group>],
     ) -> Result<(Vec<GroupView>, HostDrains), Failure> {
         Ok(views(groups, self.read_groups(groups).await?, None))
+    }
+
+    /// Returns the current state of `groups`, and the keys below each trigger key from which that
+    /// state was built.
+    pub(crate) async fn read_views_and_entries(
+        &self,
+        groups: &[Arc<Group>],
+    ) -> Result<(Vec<GroupView>, Vec<GroupRead>), Failure> {
+        let seen = self.read_groups(groups).await?;
+        let entries = Vec::from_iter(seen.0.iter().map(|data| data.entries.clone()));
+        Ok((views(groups, seen, None).0, entries))
     }
 
     /// Reads the current state of `groups` and the host-wide drains, and also checks the health of
