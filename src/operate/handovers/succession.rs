@@ -10,7 +10,6 @@ use vip_store::admin::GroupState;
 
 use super::hooks::HookWatch;
 use super::timer::{Handover, HandoverTimer};
-use super::vouched::lacks_voters;
 use crate::operate::group::view::GroupView;
 use crate::operate::refuse;
 use crate::operate::text::one_line;
@@ -218,11 +217,31 @@ pub(crate) fn is_leader_or_candidate(host: &str, state: &GroupState) -> bool {
     leader(&state.lock) == Some(host) || candidates.any(|one| one.value == host)
 }
 
+/// Returns whether a group has no voters (peers that extend the leader's lease), although it has a
+/// host that could become one.
+pub(super) fn lacks_voters(now: &GroupState) -> bool {
+    let entries = &now.entries.read;
+    let is_other = |host: &String| leader(&now.lock) != Some(host);
+    let lists = entries.voters.iter().map(|read| &read.voters);
+    let mut voters = lists
+        .filter(|list| Some(list.number) == now.lock.list())
+        .flat_map(|list| &list.hosts);
+    let live = entries.candidates.iter().chain(&entries.witnesses);
+    let members = entries
+        .members
+        .iter()
+        .filter(|member| member.machine.is_some());
+    let mut hosts = live
+        .map(|entry| &entry.value)
+        .chain(members.map(|member| &member.value));
+    !voters.any(|voter| is_other(&voter.value)) && hosts.any(is_other)
+}
+
 /// Returns the name of the host that leads according to `lock`.
 ///
 /// A host whose session has ended still counts if the lock has a voter list. The peers on that list
 /// can let the host keep the VIP without a session.
-pub(super) fn leader(lock: &LockState) -> Option<&str> {
+fn leader(lock: &LockState) -> Option<&str> {
     match lock {
         LockState::Abandoned { value, .. } if value == VACANT => None,
         LockState::Held { value, .. }

@@ -4,9 +4,9 @@
 //! An operator may stop Consul on a host as soon as its groups have moved. If that was Consul's
 //! Raft leader, the store is unavailable for seconds, and only leaders with voters keep their VIPs.
 
-use vip_store::admin::{Admin, GroupState};
+use vip_store::admin::Admin;
 
-use super::succession::{Succession, leader};
+use super::succession::{Succession, lacks_voters};
 use crate::operate::Operator;
 use crate::operate::wait::READY_TIMEOUT;
 
@@ -22,30 +22,11 @@ impl<S: Admin> Operator<'_, S> {
     }
 }
 
-/// Returns whether a group has no voters (peers that extend the leader's lease), although it has a
-/// host that could become one.
-pub(super) fn lacks_voters(now: &GroupState) -> bool {
-    let entries = &now.entries.read;
-    let is_other = |host: &String| leader(&now.lock) != Some(host);
-    let lists = entries.voters.iter().map(|read| &read.voters);
-    let mut voters = lists
-        .filter(|list| Some(list.number) == now.lock.list())
-        .flat_map(|list| &list.hosts);
-    let live = entries.candidates.iter().chain(&entries.witnesses);
-    let members = entries
-        .members
-        .iter()
-        .filter(|member| member.machine.is_some());
-    let mut hosts = live
-        .map(|entry| &entry.value)
-        .chain(members.map(|member| &member.value));
-    !voters.any(|voter| is_other(&voter.value)) && hosts.any(is_other)
-}
-
 #[cfg(test)]
 mod tests {
     use vip_core::election::lock::LockState;
     use vip_core::election::session::SessionId;
+    use vip_store::admin::GroupState;
     use vip_store::entries::{self, Entry};
 
     use super::*;
