@@ -100,7 +100,7 @@ impl HeldLock {
     /// Returns when to send the read that precedes the takeover. If the store is slow, that is
     /// early enough for the response to arrive during the wait.
     fn read_at(&self, core: &MachineContext) -> Option<Timestamp> {
-        let head_start = (self.read_time(core) * 2).min(self.lock_delay(core)? / 2);
+        let head_start = self.read_time(core) * 2;
         Some(
             self.lease_over_at(core)?
                 .before(listening(core) + head_start),
@@ -195,7 +195,8 @@ impl Standby {
     /// just expired. Returns `None` otherwise.
     ///
     /// These reads are urgent, so they are sent even if earlier ones are still in flight or have
-    /// failed.
+    /// failed. But a store that is merely slow gets time to respond, because on etcd each read is a
+    /// write to the raft log, behind which the takeover would queue.
     pub(super) fn urgent_confirmation_at(&self, core: &MachineContext) -> Option<Timestamp> {
         let unproven = self
             .held
@@ -203,8 +204,10 @@ impl Standby {
             .filter(|held| held.confirmed_at(core).is_none());
         let lapsed = self.lapse.as_ref().map(|lapse| lapse.since);
         let since = lapsed.or_else(|| unproven?.read_at(core))?;
+        let usual = unproven.map_or(Duration::ZERO, |held| held.read_time(core) * 2);
+        let pause = |at: Timestamp| usual.max(at.since(since) / URGENT_SHARE);
         Some(match self.requested_at.filter(|at| *at >= since) {
-            Some(at) => at + (at.since(since) / URGENT_SHARE).clamp(URGENT_INTERVAL, CALL_TIMEOUT),
+            Some(at) => at + pause(at).clamp(URGENT_INTERVAL, CALL_TIMEOUT),
             None => since,
         })
     }
