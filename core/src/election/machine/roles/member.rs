@@ -190,7 +190,7 @@ impl Member {
                     }
                     None => core.listener.follow(standby.holder()),
                 }
-                if core.listener.wants_confirmation() && !standby.is_ready_to_take_over(core) {
+                if core.listener.wants_confirmation() && !standby.is_about_to_take_over(core, now) {
                     standby.read_again(now);
                 }
                 standby.send(core, now, own);

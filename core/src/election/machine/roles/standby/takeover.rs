@@ -176,11 +176,16 @@ impl Standby {
         }
     }
 
-    /// Returns whether the read that precedes a fast takeover has been answered. Another read would
-    /// only delay the takeover.
-    pub(crate) fn is_ready_to_take_over(&self, core: &MachineContext) -> bool {
-        let held = self.held.as_ref();
-        held.is_some_and(|held| held.confirmed_at(core).is_some())
+    /// Returns whether the read that precedes a fast takeover has been answered, and only the wait
+    /// remains. Another read would then delay the takeover.
+    pub(crate) fn is_about_to_take_over(&self, core: &MachineContext, now: Timestamp) -> bool {
+        let due_at = |held: &HeldLock| {
+            Some(
+                held.lease_over_at(core)?
+                    .max(held.confirmed_at(core)? + listening(core)),
+            )
+        };
+        self.held.as_ref().and_then(due_at) >= Some(now)
     }
 
     /// Forces the lock to be read again before the next takeover attempt.
