@@ -221,12 +221,12 @@ fn ill_leader(cluster: &mut Cluster, leader: &str, standby: &str) -> Outcome {
         &["status", "--verbose"],
         &["is not the leader", &why, "said-fail"],
     )?;
-    assert_eq!(output.matches("said-fail").count(), 1, "{output}");
     // Ignore the list of recent role changes, which quotes old log messages verbatim.
     let present = output
         .split("recent role changes on this host")
         .next()
         .unwrap_or_default();
+    assert_eq!(present.matches("said-fail").count(), 1, "{output}");
     assert!(!present.contains("cannot create session"), "{output}");
     Ok(())
 }
