@@ -16,11 +16,11 @@ use tokio::time::{Instant, sleep, sleep_until};
 use tracing::debug;
 use vip_base::clock;
 use vip_base::lock::lock;
-use vip_core::election::peer::{Neighbours, Reachability};
+use vip_core::election::peer::{Neighbours, REPLY_TIMEOUT, Reachability};
 use vip_core::election::session::SessionId;
 use vip_core::vip::holder_probe::MAX_ADDRESSES;
 use vip_core::vip::leader_watch::{Answerer, LeaderWatch, ProbeRecord};
-use vip_core::vip::reachability::{Outcome, REPLY_TIMEOUT};
+use vip_core::vip::reachability::Outcome;
 use vip_core::vip::timetable::{self, ARP_SLOT, NDP_SLOT, ROUND, Seat};
 use vip_netlink::{Claim, Netlink, Tables};
 

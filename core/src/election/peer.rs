@@ -14,6 +14,10 @@ use crate::election::voters::VoterKind;
 /// For how long the VIP must have been unreachable for all standbys before the leader hands over.
 pub(crate) const HAND_OVER_AFTER: Duration = Duration::from_secs(8);
 
+/// How long a standby that probes the leader's VIP waits for an ARP or NDP reply, and for a
+/// connection to the service.
+pub const REPLY_TIMEOUT: Duration = Duration::from_millis(300);
+
 /// Identifies a group in datagrams. All hosts of a group compute the same id, and different groups
 /// are very unlikely to collide.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -5,9 +5,6 @@ use core::time::Duration;
 use crate::election::peer::Reachability;
 use crate::election::time::Timestamp;
 
-/// The timeout for an ARP or NDP reply, and for connecting to the service.
-pub const REPLY_TIMEOUT: Duration = Duration::from_millis(300);
-
 /// How many probes in a row must go unanswered before the VIP is considered unreachable. A
 /// handover, a restart of the leader's daemon or a busy machine causes fewer misses.
 const MISSES: u32 = 5;

@@ -20,12 +20,13 @@ use crate::election::candidate::Contact;
 use crate::election::machine::DeadlineReason;
 use crate::election::machine::outbox::Outbox;
 use crate::election::machine::store_state::group::Group;
-use crate::election::peer::{Datagram, GroupId, HAND_OVER_AFTER, Message, Reachability};
+use crate::election::peer::{
+    Datagram, GroupId, HAND_OVER_AFTER, Message, REPLY_TIMEOUT, Reachability,
+};
 use crate::election::session::SessionId;
 use crate::election::session_record::PreviousSession;
 use crate::election::status::{Holder, Unanswered};
 use crate::election::time::Timestamp;
-use crate::vip::reachability::REPLY_TIMEOUT;
 
 /// The interval at which a standby repeats its report to the leader.
 pub(crate) const REPEAT: Duration = Duration::from_secs(5);
