@@ -271,6 +271,13 @@ impl Invariants {
         self.cut_short = Some((host, self.last_confirmation(host)));
     }
 
+    /// Returns whether a host that knows no lock-delay longer than `known` may take the lock too
+    /// early from `host`, whose session has just ended.
+    pub fn may_be_cut_short(&self, now: Duration, host: usize, known: Duration) -> bool {
+        let (_, lock_delay) = self.confirmations[host];
+        known < lock_delay && self.died.is_some_and(|at| now < at + lock_delay)
+    }
+
     /// Records that the session with which a host held the trigger key has ended.
     pub fn died(&mut self, now: Duration, host: usize, cause: Cause) {
         self.died = Some(now);

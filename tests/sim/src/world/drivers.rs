@@ -279,6 +279,7 @@ impl World<'_> {
             .map(group::virtual_ip);
         self.allow_one_try(seat);
         self.record_tenure(seat);
+        self.record_early_tenure(seat);
         self.take_address(seat, session.as_ref());
         let adopts = self.hosts[seat]
             .election

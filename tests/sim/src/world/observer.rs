@@ -57,6 +57,22 @@ impl World<'_> {
         Ok(())
     }
 
+    /// Records that `seat` has taken the lock too early because it did not know the last leader's
+    /// lock-delay (hazard H11). If its `before-leader` fails, only the next leader adds the VIP.
+    pub(super) fn record_early_tenure(&mut self, seat: Seat) {
+        if !self.is_etcd() || !self.has_hooks() {
+            return;
+        }
+        let known = self.hosts[seat].known_lock_delay;
+        let seats = self.seats_of(seat.group);
+        for holder in Vec::from_iter(seats.filter(|one| *one != seat && self.has_address(*one))) {
+            let invariants = &mut self.groups[seat.group].invariants;
+            if invariants.may_be_cut_short(self.now, holder.host, known) {
+                invariants.cut_short(holder.host);
+            }
+        }
+    }
+
     /// Returns the documented exception that allows both hosts to have the VIP, or a violation if
     /// there is none.
     fn check_pair(&mut self, mut pair: [Seat; 2]) -> Result<Excused, Violation> {
