@@ -11,7 +11,7 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep, sleep_until};
 use vip_base::lock::lock;
 
-use super::member::{Member, Slowest};
+use super::member::Member;
 
 /// The minimum hedge delay: how long to wait for a fast etcd member before also trying the next.
 pub(super) const MIN_HEDGE_DELAY: Duration = Duration::from_millis(50);
@@ -26,11 +26,6 @@ pub(super) fn record_answer(member: &Member, took: Duration) {
     let mut slowest = lock(&member.slowest);
     slowest.took = slowest.since.map_or(took, |_| took.max(slowest.took));
     slowest.since.get_or_insert_with(Instant::now);
-}
-
-/// Makes calls use the minimum hedge delay for this member, until it has answered again.
-pub(super) fn forget_latency(member: &Member) {
-    *lock(&member.slowest) = Slowest::default();
 }
 
 /// Returns how long the next call waits for this member before also trying another: twice its

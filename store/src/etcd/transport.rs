@@ -121,13 +121,6 @@ impl Transport {
         self.0.preferred.store(number, Ordering::Relaxed);
     }
 
-    /// Prefers a member only because the previous choice has failed. The new one may be dead, so
-    /// the latency that it once had must not make reads wait for it.
-    fn prefer_untested(&self, number: usize) {
-        hedging::forget_latency(&self.members()[number]);
-        self.prefer(number);
-    }
-
     pub(super) async fn route(
         &self,
         route: Route,
@@ -212,7 +205,7 @@ impl Transport {
                     // preferred member was tried, and it may be dead. Prefer the next member from
                     // now on, or every later call would fail in the same way.
                     if let Some((next, _)) = untried.next().filter(|_| hedge_delay >= deadline.original_timeout.max(MIN_HEDGE_DELAY * 2)) {
-                        self.prefer_untested(next);
+                        self.prefer(next);
                     }
                     return Err(self.unanswered(&failed, Some(deadline)));
                 }
@@ -241,7 +234,7 @@ impl Transport {
             // timeout was too short to tell. Switching needlessly is risky, because the next member
             // may be dead.
             if !was_sent || deadline.original_timeout >= MIN_HEDGE_DELAY && !is_busy(member) {
-                self.prefer_untested((number + 1) % self.members().len());
+                self.prefer((number + 1) % self.members().len());
             }
             failed.push((number, error));
             if was_sent {
@@ -548,19 +541,6 @@ mod tests {
                 .await;
             assert_eq!((answer.ok(), transport.preferred()), (expected, 1));
         }
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn read_after_timed_out_write_does_not_wait_for_member_that_may_be_dead() {
-        let transport = three_members();
-        for member in transport.members() {
-            hedging::record_answer(member, Duration::from_secs(1));
-        }
-        let deadline = Deadline::within(Duration::from_secs(1));
-        let write = transport.send(deadline, |_| pending::<Result<(), Error>>());
-        assert!(write.await.is_err());
-        assert_eq!(transport.preferred(), 1);
-        assert_eq!(hedging::of(&transport.members()[1]), MIN_HEDGE_DELAY);
     }
 
     #[tokio::test(start_paused = true)]
