@@ -246,6 +246,21 @@ fn hook_removed_by_reload_no_longer_delays_switchover() {
 }
 
 #[test]
+fn switchover_is_cancelled_if_preferred_check_of_target_fails_during_before_standby() {
+    let mut bench = serving();
+    request_switchover(&mut bench);
+    bench.off();
+    let mut candidates = others();
+    candidates[1].priority = -10_000;
+    let to = Some("web2".into());
+    bench.answer_group(21, candidates, Some(Request { index: 20, to }));
+    end(&mut bench, Hook::BeforeStandby, true);
+    assert!(bench.leads() && successor(&bench).is_none());
+    end(&mut bench, Hook::BeforeLeader, true);
+    assert!(wants_vip(&bench));
+}
+
+#[test]
 fn pause_stays_with_old_leader_until_successors_before_leader_succeeds() {
     let mut bench = promoting();
     show(&mut bench, paused(20, Some("web2")));

@@ -39,9 +39,10 @@ impl Leading {
         };
         let step_down = StepDown::decide(core, now, ability);
         if let Some(leaving) = &core.leaving {
-            // The chosen host may have gone while the hook ran. No other host must get its move.
+            // While the hook ran, the chosen host may have gone, or its `prefer` check may have
+            // failed. No other host must get its move.
             let to = leaving.plan.to.as_deref();
-            let has_successor = to.is_none() || core.successor(own, to).is_some();
+            let has_successor = to.is_none() || core.lasting_successor(own, to).is_some();
             return match core.finish_leaving(step_down, can_hand_over && has_successor)? {
                 Leave::Proceed(step_down) => Some(step_down),
                 Leave::Cancelled(reason) => {
