@@ -106,7 +106,12 @@ impl World<'_> {
             Call::Change(Change::Acquire { index, .. } | Change::TakeOver { index, .. })
                 if lock.index() == Some(*index)
         ) || matches!(call, Call::Depose(session) if lock.holder() == Some(session));
-        let takes = is_foreign && is_current
+        // After a restore, etcd can give the index that this host has seen to another state of the
+        // lock. The host then does not know whom the lock names.
+        let shown = election.and_then(|election| election.shown.as_ref());
+        let is_index_reused = !self.groups[seat.group].data_losses.is_empty()
+            && shown.is_some_and(|(shown, _)| shown.index() == lock.index() && *shown != lock);
+        let takes = is_foreign && is_current && !is_index_reused
             || matches!(
                 call,
                 Call::Change(Change::HandOver {
