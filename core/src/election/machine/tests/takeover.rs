@@ -460,6 +460,24 @@ fn liveness_check_is_refreshed_only_after_session_renewal_succeeds() {
 }
 
 #[test]
+fn liveness_check_is_registered_again_after_store_outage_during_step_down() {
+    let alive = Options {
+        liveness_ttl: Some(D),
+        ..options()
+    };
+    let mut bench = Bench::leading(alive, vec![]);
+    bench.blocked();
+    bench.off();
+    bench.lose(Kind::RegisterLivenessCheck);
+    bench.answer(Kind::Release, Err(failure(FailureKind::Unavailable)));
+    bench.answer(Kind::DestroySession, Err(failure(FailureKind::Unavailable)));
+    bench.advance(ms(1_000));
+    bench.answer(Kind::DestroySession, Ok(Answer::Done));
+    assert!(bench.has_request(Kind::RegisterLivenessCheck));
+    assert!(!bench.has_request(Kind::CreateSession));
+}
+
+#[test]
 fn session_is_created_without_liveness_check_if_registering_the_check_is_denied() {
     let mut bench = Bench::of(Params {
         options: Options {

@@ -193,6 +193,10 @@ impl Resigning {
         self.tries += 1;
         if !is_gone {
             core.sessions.record_lack();
+            // The liveness check can expire during the retries. Consul's servers may learn that
+            // only after they have created the next session, and would then end that session. So
+            // register the check again first.
+            core.liveness.forget();
         }
         self.step = match (is_gone, core.departure.is_stopping()) {
             (true, true) => {
