@@ -98,8 +98,8 @@ pub(super) fn log_cancelled_move(group: &str, after: &Status) {
         warn!(
             group,
             %reason,
-            "the move was cancelled, because before-standby failed or {} became unreachable; still \
-             leading, and restoring the VIP",
+            "the move was cancelled, because before-standby failed, the chosen standby became \
+             unavailable or unhealthy, or {} became unreachable; still leading, and restoring the VIP",
             wording::store().title
         );
     }

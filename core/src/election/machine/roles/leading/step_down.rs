@@ -40,7 +40,7 @@ impl Leading {
         let step_down = StepDown::decide(core, now, ability);
         if let Some(leaving) = &core.leaving {
             // While the hook ran, the chosen host may have gone, or its `prefer` check may have
-            // failed. No other host must get its move.
+            // failed. The move is then cancelled, rather than made to another host.
             let to = leaving.plan.to.as_deref();
             let has_successor = to.is_none() || core.lasting_successor(own, to).is_some();
             return match core.finish_leaving(step_down, can_hand_over && has_successor)? {
