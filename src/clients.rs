@@ -17,6 +17,12 @@
 //! UDP, QUIC or IPVS get no reset. The old leader cannot close sockets inside containers, and a
 //! server may not notice a closed socket at once: PostgreSQL finishes a running query unless
 //! `client_connection_check_interval` is set.
+//!
+//! A client also gets no reset if this host only routes or bridges its connection, if the old
+//! leader has the VIP on a second interface such as `lo`, if the leader restarts while no other
+//! host can lead, or if vip-manager moves the VIP. The new leader's firewall prevents resets if it
+//! drops outgoing packets that conntrack marks as invalid, or drops invalid incoming packets while
+//! `nf_conntrack_tcp_loose` is 0.
 
 mod address;
 mod worker;

@@ -6,6 +6,9 @@
 //! is much slower for IPv6. A host that cannot keep up loses VIPs, and adding them again is even
 //! more work. Leases therefore get longer as the number of groups grows, which also leaves a host
 //! that leads all groups enough time to hand them over.
+//!
+//! With more than 100 groups and no shared file, a host may not notice that a VIP is new while no
+//! host leads. It then skips the wait for a new VIP.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -3,6 +3,8 @@
 //! When this host becomes leader or steps down, the change is written once no further change has
 //! occurred for a short time. This module also logs each takeover with its cause, and reads the
 //! history for the status page.
+//!
+//! A leader that dies within half a second, or that runs the Go tool, records no move.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};

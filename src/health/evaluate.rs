@@ -1,4 +1,8 @@
 //! Pure: derives this host's health from its checks in Consul.
+//!
+//! If a script check warns on all hosts, the VIP stays in place. Before Consul 1.11, that needs a
+//! script interval of 1 s. If the token may not read the check, a critical state still ends the
+//! session, but a warning goes unnoticed; with `check-mode: watch`, the host cannot lead.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

@@ -3,6 +3,9 @@
 //!
 //! Every verdict is created by `evaluate`. A command may then add findings about its own machine, such
 //! as a service that is not running. The election never depends on the verdict.
+//!
+//! A `ready` verdict can be out of date: if a leader loses the store, its standbys report `ready`
+//! for up to twice the `ttl` when they have no UDP address, or run more than 100 groups.
 
 pub(crate) mod companion;
 pub(crate) mod drift;

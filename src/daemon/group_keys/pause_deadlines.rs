@@ -2,6 +2,8 @@
 //!
 //! Every host tries that, because the paused leader may be down. The deletion is a
 //! compare-and-swap, so only one host succeeds, and a pause that was just extended stays.
+//!
+//! Each host uses its own wall clock, so a pause ends early if any host's clock is ahead.
 
 use std::time::{Duration, SystemTime};
 

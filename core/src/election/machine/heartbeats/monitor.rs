@@ -16,6 +16,11 @@
 //! A consistent read that another machine has answered through the VIP's interface is treated like
 //! a reply to the probe. A host restarts the heartbeat timeout if it has lost the store, or the IP
 //! address at which other hosts reach it.
+//!
+//! Detection usually takes 0.4 to 1.4 s. It takes `liveness-ttl` for a second failure within 10 s,
+//! if only the daemon dies in a group of two hosts, or if heartbeats do not pass (on Consul, at
+//! least 5 s if the whole host is lost). When a firewall starts to block the heartbeats between all
+//! hosts, the VIP moves once with `vouch: off`, or with more than 100 groups.
 
 use core::net::{IpAddr, SocketAddr};
 use core::time::Duration;

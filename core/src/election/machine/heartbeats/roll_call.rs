@@ -7,6 +7,10 @@
 //! Invariant: a roll call only decides whether the lock is handed over, and to which host. The
 //! question is a [`Message::LeaderQuery`], whose reply is no promise, so it extends no lease and
 //! delays no takeover.
+//!
+//! If the chosen standby has just died, a switchover or preemption waits, and after any other
+//! step-down another host takes over within a second. With `vouch: off`, or if the standby dies
+//! during the handover, that takes `liveness-ttl` plus the long lock-delay.
 
 use alloc::string::String;
 use alloc::vec::Vec;

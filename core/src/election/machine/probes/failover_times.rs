@@ -1,5 +1,8 @@
 //! Pure: how long another group with this host's settings would take to fail over. A VIP is
 //! considered free only if probes have gone unanswered for longer than that.
+//!
+//! With the default settings, that is 7 s. After another machine has replied, it is 24 s plus the
+//! time for which that machine replied, and at most about 10 minutes.
 
 use core::time::Duration;
 

@@ -12,6 +12,11 @@
 //!
 //! Invariant: a host gets clearance to lead only after a recent probe that got no blocking reply.
 //!
+//! With `peer-watch: off`, a reply from any machine blocks this host in the same way as it blocks a
+//! process that has just started. While a leader withholds a VIP that another machine has, that
+//! VIP's routes are missing too, and an operator can neither force a failover nor add the group's
+//! VIPs manually.
+//!
 //! # Foreign copies (hazard H7)
 //!
 //! A *foreign copy* is a VIP that an operator or another program has added. The daemon never

@@ -4,6 +4,8 @@
 //! Two hosts *differ* if both publish their VIPs in the store, and they have no VIP in common. The
 //! cause is a configuration mistake, or a change that has not reached all hosts yet. Either way,
 //! clients use the last leader's VIPs, so hosts with those VIPs are preferred as the next leader.
+//!
+//! A host that has none of the last leader's VIPs therefore waits for up to 10 s before it leads.
 
 use alloc::sync::Arc;
 use core::net::IpAddr;
