@@ -5,6 +5,9 @@
 #
 # When the check turns critical, Consul invalidates vip-elector's session, and the host stops being
 # the leader. The check should test the service that clients reach through the virtual IP.
+#
+# The check starts as passing, so that restarting the Consul agent does not move the virtual IP. An
+# unhealthy host therefore appears healthy after such a restart, until the check has run once.
 
 service {
   name = "vip-guard"

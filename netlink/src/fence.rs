@@ -13,6 +13,9 @@
 //! 50 leases of 61 ms on each kernel, it did so 1 to 5 ms early on Linux 5.10 with `HZ=250`, and 1
 //! to 11 ms early on Linux 6.1 with `HZ=100`. The test
 //! `fence_mutes_vip_within_safety_margin_of_lease` measures this.
+//!
+//! On Linux 4.19, a saved ruleset that contains the fence's tables may fail to load as a whole.
+//! After `nft flush ruleset`, the daemon recreates its tables.
 
 mod attribute;
 mod chain;

@@ -4,6 +4,10 @@
 //!
 //! Consul's environment variables are documented at
 //! <https://developer.hashicorp.com/consul/commands#environment-variables>.
+//!
+//! A token or password in a flag overrides a file that another flag names, and both override a
+//! password given as `user:password` in `etcd-user`. `CONSUL_HTTP_TOKEN` overrides
+//! `CONSUL_HTTP_TOKEN_FILE`, although Consul's own client prefers the file.
 
 mod endpoint;
 mod etcd;

@@ -1,4 +1,9 @@
 //! Applier: makes Hetzner route a failover IP to this host while it leads, and records the result.
+//!
+//! Hetzner blocks a host after three failed logins, so `hetzner.sh` waits for 10 minutes after a
+//! failed one. If the credentials are corrected during that time, it tries them immediately, but
+//! only once. The environment variables `HETZNER_CREDENTIALS` and `HETZNER_URL` select another
+//! credentials file and another API server.
 
 use std::net::IpAddr;
 use std::time::Duration;

@@ -1,4 +1,14 @@
 //! Driver: exchanges UDP datagrams between the Patroni-mode daemons that manage the same VIP.
+//!
+//! Followers cannot write a secret to the store, so the datagrams are signed only with
+//! `peer-secret-file`. Without that option, these attacks are possible:
+//!
+//! - An attacker who can reach the port can cause extra reads from the store, and make a handover
+//!   as slow as a failover.
+//! - One who can also spoof a member's address can delay moves indefinitely, make dead followers
+//!   look alive, or make replicas appear to decline their VIP.
+//! - One who can also read datagrams, or bind a member's port while it is free, can read and forge
+//!   the lists of clients, and cause a split brain if the host with the VIP is frozen or cut off.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;

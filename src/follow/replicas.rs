@@ -6,6 +6,9 @@
 //! A member whose daemon is unreachable may still have the VIP. We would notice that by pinging the
 //! VIP, but only if the member's firewall lets pings through. So such a member is skipped only if
 //! its host answers pings, or if its Patroni has become unreachable too.
+//!
+//! If the replica with the VIP disappears, the next one waits for 8 s, and then takes over unless
+//! the VIP answers a ping.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};

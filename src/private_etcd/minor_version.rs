@@ -4,6 +4,13 @@
 //! etcd itself rejects only a member that is older than the cluster. It admits one that is two
 //! minor versions ahead, whose first Raft log entry then makes the older members panic at every
 //! start.
+//!
+//! `join` refuses such a mix of versions, but nothing checks an upgrade of etcd's package.
+//!
+//! docs/setup.md takes the minimum patch releases for an upgrade from etcd's guides
+//! (<https://etcd.io/docs/latest/upgrades/>). It also asks for a day on 3.6 before 3.7. According
+//! to its source code, etcd 3.7 cannot read some log entries that 3.5 wrote, and the members
+//! discard those within a day.
 
 use crate::system::etcd::{MinorVersion, Version};
 

@@ -1,4 +1,8 @@
 //! Applier: creates a site's CA and its machines' certificates, using OpenSSL.
+//!
+//! The certificates cannot be revoked, so a stolen key requires a new site. Without the directory
+//! `ca`, a site runs until its certificates expire, but cannot renew them, or add or replace a
+//! machine.
 
 use std::net::IpAddr;
 

@@ -1,5 +1,8 @@
 //! Driver: the `join` command. Every step is idempotent, so the command can be interrupted and run
 //! again.
+//!
+//! Exit status 0 means only that this machine is set up. `status --check` tells whether the whole
+//! site is ready.
 
 use std::path::Path;
 

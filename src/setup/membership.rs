@@ -4,6 +4,9 @@
 //! only from the first `init`'s files, on a machine that has never joined, and only if every other
 //! machine has shown that it runs no cluster. A member that has lost its data has forgotten its
 //! Raft votes, so it never rejoins under its old ID: it is removed and added as a new member.
+//!
+//! A reinstalled machine looks as if it had never joined. With a file from the first `init`, it
+//! therefore starts a second cluster if etcd is stopped on all other machines.
 
 use serde::Deserialize;
 

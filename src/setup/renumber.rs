@@ -6,6 +6,9 @@
 //!
 //! The installed certificate is updated last, so it has the old address until all other files have
 //! the new one. An interrupted `join` therefore starts the renumbering again.
+//!
+//! A site cannot move all its machines at once to a network that cannot reach the old one. The
+//! operator has to run `leave` everywhere, and start again with a new `init`.
 
 use std::net::IpAddr;
 

@@ -3,6 +3,9 @@
 //! The daemon may be unable to see a running vip-manager, for example from inside a container. So
 //! vip-manager is considered stopped only if it was seen running before, or if its systemd unit is
 //! enabled.
+//!
+//! vip-manager is any unit or process whose name begins with `vip-manager`. The daemon does not
+//! notice a vip-manager that runs but does not work, or that only one of several has stopped.
 
 use std::fs;
 use std::os::unix::fs::MetadataExt;

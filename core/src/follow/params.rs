@@ -1,4 +1,15 @@
 //! Pure: the settings of a follower, and the intervals and timeouts derived from them.
+//!
+//! With the defaults, these settings have the following effects:
+//!
+//! - The follower on the primary reads the leader key four times a second, and the others every
+//!   2 s. They read less often while the store is slow.
+//! - A takeover works with store response times of up to 2 s, or 1.6 s without the nftables fence.
+//! - After a store outage or a stall of its machine has ended its lease, the primary adds the VIP
+//!   about 4 s after it reaches the store again. A slow store adds 3 to 10 s, and a Consul server
+//!   on the stalled machine can add 10 s for a raft election.
+//! - After a replica's follower has become unreachable, the primary depends on short leases for at
+//!   most 48 s with Patroni's default timers. A stall of more than 0.7 s then interrupts the VIP.
 
 use core::time::Duration;
 

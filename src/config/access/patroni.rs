@@ -1,4 +1,6 @@
 //! Pure: the settings for connecting to Patroni's REST API in Patroni mode.
+//!
+//! A follower never sends the store's token or password to Patroni.
 
 use url::Url;
 use vip_store::access::{Access, Endpoint, Tls};

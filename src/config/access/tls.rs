@@ -1,5 +1,8 @@
 //! Pure: TLS for connections to the store: the trusted CAs and the client certificate, read and
 //! checked when the configuration is loaded.
+//!
+//! The CA file may contain a root certificate, an intermediate one, or the server's own
+//! certificate.
 
 mod pem;
 

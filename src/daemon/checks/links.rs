@@ -5,6 +5,8 @@
 //!
 //! The test uses only port probes and the kernel's TCP state, because etcd's own counters differ
 //! between minor versions.
+//!
+//! A firewall may log these probes of the other members' peer ports.
 
 use std::net::{IpAddr, SocketAddr};
 

@@ -7,6 +7,10 @@
 //!
 //! A system user is trusted if it has `CAP_NET_ADMIN`, which it can also get in a user namespace of
 //! its own. The daemon cannot see that difference, because its unit hides other users' processes.
+//!
+//! Root, the daemon's own user and systemd's dynamic users are always trusted, and so is a system
+//! user (uid below 1000) in another container. With `PrivateUsers=yes`, a daemon overlooks the
+//! daemons of dynamic and system users.
 
 use std::fs::{self, File};
 use std::io;

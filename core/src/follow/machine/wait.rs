@@ -7,6 +7,10 @@
 //! Only the last read has to be consistent. The others may be stale reads, which can show an old
 //! state. If a stale read shows an index, and a later consistent read shows the same index, the key
 //! has not changed in between.
+//!
+//! The wait can last up to Patroni's `ttl` minus `loop_wait` in three cases: the leader key of an
+//! unreachable primary was deleted before it expired, both the follower and Patroni hang on the old
+//! primary, or this follower started while a member was dead.
 
 use crate::election::time::Timestamp;
 use crate::follow::params::{FollowerParams, LOCK_DELAY, Source};

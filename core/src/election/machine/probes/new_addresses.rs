@@ -21,6 +21,11 @@
 //! that was removed and soon added back. That costs at most a delay: a leader that has the VIP
 //! writes the record again, and otherwise the hosts probe the VIP as a new one.
 //!
+//! To replace a group's VIP with another server's address without the wait, an operator changes the
+//! file on the witness and the standby only, removes the address from the old server, and runs
+//! `failover --force GROUP` on the standby. The leader's file must be changed and reloaded
+//! immediately afterwards, because no machine has the address until then.
+//!
 //! # VIPs that are added without a probe (hazard H8)
 //!
 //! - The group has no VIP record at all, so no VIP looks new. That affects a host with
