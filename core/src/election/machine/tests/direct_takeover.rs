@@ -15,16 +15,17 @@ pub(super) fn voter(is_direct: bool) -> Bench {
 }
 
 fn voter_among(hosts: &[(&str, u64)], is_direct: bool, drained: Vec<String>) -> Bench {
-    voter_with_delay(DELAY, hosts, is_direct, drained)
+    voter_with(vouching(), DELAY, hosts, is_direct, drained)
 }
 
-fn voter_with_delay(
+fn voter_with(
+    options: Options,
     delay: Duration,
     hosts: &[(&str, u64)],
     is_direct: bool,
     drained: Vec<String>,
 ) -> Bench {
-    let mut bench = Bench::with(vouching(), all());
+    let mut bench = Bench::with(options, all());
     let mut read = listing(7, NUMBER, hosts, delay);
     read.drained = drained;
     read.candidates[1].session = SessionId::new("theirs");
@@ -60,7 +61,7 @@ fn standby_takes_over_one_lock_delay_after_last_acknowledged_heartbeat() {
 #[test]
 fn slow_read_of_lock_does_not_delay_takeover() {
     let hosts = [("web2", 2), ("web1", 1)];
-    let mut bench = voter_with_delay(ms(2_000), &hosts, true, Vec::new());
+    let mut bench = voter_with(vouching(), ms(2_000), &hosts, true, Vec::new());
     let mut sent_at = std::collections::BTreeMap::new();
     let took = (10..3_000).step_by(10).find(|_| {
         bench.advance(ms(10));
@@ -73,6 +74,32 @@ fn slow_read_of_lock_does_not_delay_takeover() {
         bench.has_request(Kind::TakeOver)
     });
     assert_eq!(took, Some(2_010));
+}
+
+/// The voter's `peer-interval` is so long that the read before the takeover is due before the
+/// voter's last promise. The leader's later heartbeats ask for no promise.
+#[test]
+fn takeover_waits_for_last_promise_even_if_lock_was_read_before_it() {
+    let options = Options {
+        peer_interval: Some(ms(1_000)),
+        ..vouching()
+    };
+    let hosts = [("web2", 2), ("web1", 1)];
+    let mut bench = voter_with(options, DELAY, &hosts, true, Vec::new());
+    bench.answer_read(guarded(7, "theirs", NUMBER));
+    bench.advance(ms(500));
+    bench.step(heartbeat(bench.now.sequence()));
+    bench.advance(ms(100));
+    bench.step(heartbeat_without_request(bench.now));
+    assert_eq!(takes_over_after(&mut bench, 7), Some(760));
+}
+
+fn heartbeat_without_request(now: Timestamp) -> Event {
+    let mut event = heartbeat(0);
+    if let Event::Received { received, .. } = &mut event {
+        received.sequence = now.sequence();
+    }
+    event
 }
 
 #[test]
@@ -153,20 +180,7 @@ fn standby_postpones_takeover_if_leaders_heartbeats_resume_after_network_wide_ou
         }
         bench.answer_read(guarded(7, "theirs", NUMBER));
         if is_heard {
-            let Event::Received {
-                at,
-                from,
-                received: mut said,
-            } = heartbeat(0)
-            else {
-                unreachable!()
-            };
-            said.sequence = bench.now.sequence();
-            bench.step(Event::Received {
-                at,
-                from,
-                received: said,
-            });
+            bench.step(heartbeat_without_request(bench.now));
         }
         assert_eq!(takes_over_after(&mut bench, 7), Some(expected));
     }

@@ -241,13 +241,16 @@ impl Standby {
         // heartbeats, but stops asking us to reply, so its last heartbeat is newer than our last
         // reply. Before taking over, give it one lock-delay to regain its lease by writing to the
         // lock. A read that was sent early must not shorten that time.
-        let free_at = match core.listener.last_heartbeat_at() > core.vouching.last_at() {
+        let grace_ends_at = match core.listener.last_heartbeat_at() > core.vouching.last_at() {
             true => {
                 let usual = over_at.before(listening(core)) + held.read_time(core);
                 confirmed_at.max(usual) + held.lock_delay(core)?
             }
-            false => over_at.max(confirmed_at + listening(core)),
+            false => confirmed_at + listening(core),
         };
+        // Safety rests on `over_at` alone. The grace time may end sooner, because it depends on
+        // this host's heartbeat interval, which is unrelated to the leader's lock-delay.
+        let free_at = over_at.max(grace_ends_at);
         let is_candidate = |own: &&SessionId| {
             core.may_lead() && !core.is_outvoted() && core.group.by_session(own).is_some()
         };
