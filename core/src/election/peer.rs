@@ -112,7 +112,8 @@ pub enum Message {
     },
     /// Asks for the leader to be replaced by a healthy host, in a case where the leader cannot hand
     /// the lock over. Sent by the leader itself, or by a standby that finds the leader's network
-    /// port dead. Such a standby also sends this to the leader, to ask for a handover.
+    /// port dead. Such a standby also sends this to the leader, to ask for a handover of all groups
+    /// in which the leader is cut off.
     SteppingDown {
         /// The group whose leader should be replaced.
         group: GroupId,

@@ -132,18 +132,23 @@ impl SharedInboxes {
         if self.interval.is_none() {
             return self.open().map(put).sum();
         }
+        let is_for_leader = || {
+            let mut listening = self.listening_to(&received.datagram.leader);
+            listening.next().is_none()
+        };
         match received.datagram.message {
             Message::Heartbeat { .. } => 0,
-            // A standby that cannot reach the VIP sends a `LeaderQuery` to the leader itself. In
-            // that case no group here is subscribed to that leader's heartbeats. Offer the query to
-            // all groups, except in a process with many groups, where `is_prompt` is false.
-            Message::LeaderQuery
-                if self
-                    .listening_to(&received.datagram.leader)
-                    .next()
-                    .is_none() =>
-            {
+            // A standby that cannot reach the VIP sends a `LeaderQuery` to the leader itself, and
+            // then asks for the lock. In that case no group here is subscribed to that leader's
+            // heartbeats. Offer these datagrams to all groups, except in a process with many
+            // groups, where `is_prompt` is false.
+            Message::LeaderQuery if is_for_leader() => {
                 self.open().filter(|inside| inside.is_prompt).map(put).sum()
+            }
+            Message::SteppingDown { group } if is_for_leader() => {
+                let is_offered =
+                    |inside: &Arc<InboxState>| inside.is_prompt || inside.group == group;
+                self.open().filter(is_offered).map(put).sum()
             }
             Message::LeaderQuery => {
                 let rotation = received.datagram.sequence;
@@ -371,6 +376,21 @@ mod tests {
             .iter()
             .map(|inside| inside.wakeup.notified().now_or_never().is_some());
         assert_eq!(Vec::from_iter(woken), [false, true, false]);
+    }
+
+    #[test]
+    fn request_for_lock_reaches_all_groups_but_request_to_voters_reaches_one() {
+        // No group listens to leader 9, as on that leader's own host.
+        for (leader, expected) in [(9, [true; 3]), (1, [false, true, false])] {
+            let (inboxes, groups) = groups(3);
+            let mut received = heartbeat(leader);
+            received.datagram.message = Message::SteppingDown { group: GroupId(1) };
+            inboxes.put(&received);
+            let woken = groups
+                .iter()
+                .map(|inside| inside.wakeup.notified().now_or_never().is_some());
+            assert_eq!(Vec::from_iter(woken), expected);
+        }
     }
 
     #[test]

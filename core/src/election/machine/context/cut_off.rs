@@ -7,6 +7,8 @@
 //!
 //! If the heartbeats still arrive over another network, the standby first asks the leader to hand
 //! over, once the VIP has been silent for a lock-delay. That saves the wait after the session's end.
+//! The request applies to every group that the leader's session leads and in which the leader is
+//! cut off, because a standby probes many VIPs in turn, and would miss the last one much later.
 //!
 //! Both ways are safe: a leader removes its VIP before a handover, and after the end of a session
 //! the next leader must still wait for the lock-delay.
@@ -15,7 +17,7 @@ use alloc::string::String;
 use core::net::IpAddr;
 
 use super::MachineContext;
-use crate::election::candidate::Member;
+use crate::election::candidate::{Candidate, Member, rank};
 use crate::election::machine::heartbeats::monitor::HeartbeatMonitor;
 use crate::election::machine::voters::support::VOTER_TIMEOUT;
 use crate::election::peer::{Datagram, Message, Neighbours};
@@ -89,11 +91,18 @@ impl MachineContext {
         // recovered.
         let reached_at = self.connectivity.reached_others_at();
         let is_confirmed = reached_at.is_some_and(|at| self.listener.is_confirmed_since(at));
+        let asked_at = self.connectivity.asked_for_lock_at();
         if !is_better_off {
             self.connectivity.forget_doubt_of_leader();
         } else if is_confirmed && !self.listener.is_deposing() {
             self.connectivity.forget_reply();
-            self.replace_cut_off_leader(now, own);
+            match asked_at.is_none() && self.expects_handover() {
+                true => self.ask_for_lock(now, own),
+                false => self.listener.depose(now, &mut self.outbox),
+            }
+        } else if asked_at.is_some() && self.listener.last_heartbeat_at() > asked_at {
+            // The request may have been lost, so repeat it with each heartbeat.
+            self.ask_for_lock(now, own);
         }
         if self.neighbours_due().is_none_or(|at| now < at) {
             return;
@@ -112,17 +121,13 @@ impl MachineContext {
         self.probe_neighbours(now, contact.map(|contact| contact.address.ip()));
     }
 
-    fn replace_cut_off_leader(&mut self, now: Timestamp, own: &SessionId) {
+    fn ask_for_lock(&mut self, now: Timestamp, own: &SessionId) {
+        self.connectivity.ask_for_lock(now);
         let contact = self.leader_as_member().map(|member| member.contact);
-        if let Some((contact, leader)) = contact.zip(self.listener.listens_to())
-            && self.expects_handover()
-            && self.connectivity.ask_for_lock()
-        {
+        if let Some((contact, leader)) = contact.zip(self.listener.listens_to()) {
             let group = self.params.group;
             let request = Datagram::new(now, own, leader, Message::SteppingDown { group });
             self.outbox.send(contact, request);
-        } else {
-            self.listener.depose(now, &mut self.outbox);
         }
     }
 
@@ -135,11 +140,16 @@ impl MachineContext {
             && !self.hooks.has_before_standby()
     }
 
-    /// Returns the name of the best standby, if this leader is cut off and a standby has asked it
-    /// to hand over.
+    /// Returns the name of the successor, if this leader is cut off and a standby has asked it to
+    /// hand over. That standby is preferred to others of its rank, which may be cut off too.
     pub(crate) fn better_connected_host(&self, now: Timestamp, own: &SessionId) -> Option<String> {
-        let must_go = self.connectivity.must_hand_over(now);
-        must_go.then(|| Some(self.successor(own, None)?.value))?
+        let requester = self.connectivity.better_connected_standby(now)?;
+        let best = self.best_of(self.eligible(own, None))?;
+        let is_preferred = |standby: &&Candidate| {
+            standby.session == *requester && rank(standby.priority) == rank(best.priority)
+        };
+        let preferred = self.best_of(self.eligible(own, None).filter(is_preferred));
+        Some(preferred.unwrap_or(best).value.clone())
     }
 
     pub(crate) fn neighbours_due(&self) -> Option<Timestamp> {

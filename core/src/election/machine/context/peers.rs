@@ -234,8 +234,9 @@ impl MachineContext {
         };
         let is_about_us = own == Some(&received.leader);
         match received.message {
-            Message::SteppingDown { group } if is_about_us && group == self.params.group => {
-                self.connectivity.record_request_for_lock(now);
+            Message::SteppingDown { .. } if is_about_us => {
+                self.connectivity
+                    .record_request_for_lock(now, received.from);
             }
             // `Machine::step` has already handled these messages.
             Message::HandedOver { .. } | Message::SteppingDown { .. } => {}

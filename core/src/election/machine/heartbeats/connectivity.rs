@@ -14,6 +14,7 @@ use core::time::Duration;
 use crate::election::machine::Action;
 use crate::election::machine::probes::reachability::REPEAT;
 use crate::election::peer::Neighbours;
+use crate::election::session::SessionId;
 use crate::election::time::Timestamp;
 
 /// How often a host probes its neighbours while it, or its leader, is cut off from the network. A
@@ -43,10 +44,10 @@ pub(crate) struct Connectivity {
     probed_at: Timestamp,
     /// Whether the last probe got a reply from a third machine, but none from the leader's host.
     reaches_others: bool,
-    /// Whether this standby has asked its cut-off leader to hand over.
-    has_asked_for_lock: bool,
-    /// When a standby last asked this leader to hand over.
-    asked_at: Option<Timestamp>,
+    /// When this standby last asked its cut-off leader to hand over.
+    asked_for_lock_at: Option<Timestamp>,
+    /// The session of the last standby that has asked this leader to hand over, and when it asked.
+    asked_by: Option<(SessionId, Timestamp)>,
 }
 
 impl Connectivity {
@@ -173,23 +174,28 @@ impl Connectivity {
 
     /// Records that this standby no longer has a reason to replace its leader.
     pub(crate) const fn forget_doubt_of_leader(&mut self) {
-        (self.reaches_others, self.has_asked_for_lock) = (false, false);
+        (self.reaches_others, self.asked_for_lock_at) = (false, None);
     }
 
-    /// Records that this standby asks its cut-off leader to hand over. Returns `false` if it has
-    /// already done so in vain.
-    pub(crate) const fn ask_for_lock(&mut self) -> bool {
-        !core::mem::replace(&mut self.has_asked_for_lock, true)
+    /// Returns when this standby last asked its cut-off leader to hand over.
+    pub(crate) const fn asked_for_lock_at(&self) -> Option<Timestamp> {
+        self.asked_for_lock_at
     }
 
-    /// Records that a standby has asked this leader to hand over.
-    pub(crate) const fn record_request_for_lock(&mut self, now: Timestamp) {
-        self.asked_at = Some(now);
+    /// Records that this standby asks its cut-off leader to hand over.
+    pub(crate) const fn ask_for_lock(&mut self, now: Timestamp) {
+        self.asked_for_lock_at = Some(now);
     }
 
-    /// Returns whether this leader is cut off, and a standby has just asked it to hand over.
-    pub(crate) fn must_hand_over(&self, now: Timestamp) -> bool {
-        self.cut_off && self.asked_at.is_some_and(|at| now < at + CUT_OFF_INTERVAL)
+    /// Records that the standby with this session has asked this leader to hand over.
+    pub(crate) fn record_request_for_lock(&mut self, now: Timestamp, standby: SessionId) {
+        self.asked_by = Some((standby, now));
+    }
+
+    /// Returns the standby that has just asked for the lock, if this leader is cut off.
+    pub(crate) fn better_connected_standby(&self, now: Timestamp) -> Option<&SessionId> {
+        let (standby, asked_at) = self.asked_by.as_ref()?;
+        (self.cut_off && now < *asked_at + CUT_OFF_INTERVAL).then_some(standby)
     }
 
     /// Returns the action that probes the neighbours and the host at `leader`, and records that the

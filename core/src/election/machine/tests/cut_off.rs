@@ -4,7 +4,7 @@ use super::takeover::{confirmed_for, ours, successor};
 use super::vouching::{NUMBER, all, heartbeat, listing, voter, vouches, vouching};
 use super::*;
 use crate::election::candidate::{Candidate, Member};
-use crate::election::peer::{Datagram, Message, Neighbours, Reachability};
+use crate::election::peer::{Datagram, GroupId, Message, Neighbours, Reachability};
 
 fn leader(candidates: Vec<Candidate>) -> Bench {
     let options = Options {
@@ -298,18 +298,21 @@ fn vip_probed(is_missed: bool) -> Event {
     }
 }
 
-fn has_asked_for_lock(bench: &Bench) -> bool {
-    let mut sent = bench.sent.iter();
-    sent.any(|sent| matches!(sent.message, Message::SteppingDown { .. }))
+fn requests_for_lock(bench: &Bench) -> usize {
+    let is_request = |sent: &&Datagram| matches!(sent.message, Message::SteppingDown { .. });
+    bench.sent.iter().filter(is_request).count()
 }
 
 #[test]
 fn standby_asks_cut_off_leader_for_lock_and_deposes_it_only_if_it_stays() {
     let mut bench = standby_of_dead_port();
     assert!(!deposes_within(&mut bench, 1_150, true, Neighbours::Others));
-    assert!(!has_asked_for_lock(&bench));
+    assert_eq!(requests_for_lock(&bench), 0);
     assert!(!deposes_within(&mut bench, 200, true, Neighbours::Others));
-    assert!(has_asked_for_lock(&bench));
+    assert!(requests_for_lock(&bench) > 0);
+    bench.sent.clear();
+    assert!(!deposes_within(&mut bench, 200, true, Neighbours::Others));
+    assert_eq!(requests_for_lock(&bench), 4, "one for each heartbeat");
     assert!(deposes_within(&mut bench, 1_100, true, Neighbours::Others));
 }
 
@@ -318,28 +321,48 @@ fn port_that_returns_within_lock_delay_keeps_vip() {
     let mut bench = standby_of_dead_port();
     assert!(!deposes_within(&mut bench, 1_000, true, Neighbours::Others));
     bench.step(vip_probed(false));
-    assert!(!deposes(&mut bench, true, Neighbours::Others) && !has_asked_for_lock(&bench));
+    assert!(!deposes(&mut bench, true, Neighbours::Others));
+    assert_eq!(requests_for_lock(&bench), 0);
 }
 
+/// Returns the successor that a leader chooses when `web3` asks for the lock of `group`.
+fn successor_on_request(mut bench: Bench, found: Neighbours, group: GroupId) -> Option<String> {
+    bench.step(Event::Neighbours(found));
+    let (from, message) = (voter(3).session, Message::SteppingDown { group });
+    bench.step(Event::Received {
+        at: bench.now,
+        from: voter(3).contact.unwrap().address,
+        received: Datagram::new(bench.now, &from, &ours().session, message),
+    });
+    if !bench.leads() {
+        bench.off();
+    }
+    successor(&bench)
+}
+
+/// A standby probes the VIPs of a process in turn, so it asks for the first that it misses.
 #[test]
-fn leader_hands_over_to_best_standby_on_request_only_if_it_is_cut_off() {
-    for (found, next) in [
-        (Neighbours::NoReplies, Some("web2")),
-        (Neighbours::LeaderHost, None),
-    ] {
-        let mut bench = leader(all());
-        bench.step(Event::Neighbours(found));
+fn leader_hands_over_on_request_for_any_of_its_groups_only_if_it_is_cut_off() {
+    let own = leader(all()).machine.core.params.group;
+    for group in [own, GroupId(own.0 ^ 1)] {
+        let next = |found| successor_on_request(leader(all()), found, group);
+        assert!(next(Neighbours::NoReplies).is_some());
+        assert_eq!(next(Neighbours::LeaderHost), None);
+    }
+}
+
+/// The other standby may be behind the same dead switch as the leader.
+#[test]
+fn cut_off_leader_prefers_standby_that_asked_unless_another_has_higher_priority() {
+    for (priority, expected) in [(0, "web3"), (1, "web2")] {
+        let other = Candidate {
+            priority,
+            ..voter(2)
+        };
+        let bench = leader(vec![ours(), other, voter(3)]);
         let group = bench.machine.core.params.group;
-        let (from, message) = (voter(3).session, Message::SteppingDown { group });
-        bench.step(Event::Received {
-            at: bench.now,
-            from: voter(3).contact.unwrap().address,
-            received: Datagram::new(bench.now, &from, &ours().session, message),
-        });
-        if !bench.leads() {
-            bench.off();
-        }
-        assert_eq!(successor(&bench).as_deref(), next);
+        let next = successor_on_request(bench, Neighbours::NoReplies, group);
+        assert_eq!(next.as_deref(), Some(expected));
     }
 }
 
