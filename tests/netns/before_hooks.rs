@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use libtest_mimic::{Failed, Trial};
 use vip_lab::cluster::{Cluster, LOCAL_URL, Program, SETTLE_LIMIT, Setup, SharedFile, Store};
 use vip_lab::time::until;
-use vip_lab::verdict::{self, Expected};
+use vip_lab::verdict_check::{self, Expected};
 
 use crate::alone::LIMIT;
 use crate::{DAEMON, site_daemon};
@@ -148,9 +148,9 @@ fn until_held_by(cluster: &Cluster, host: &str) -> Outcome {
 
 /// Waits until all hosts report `ready`, and returns the failover time that they promise.
 fn until_ready(cluster: &Cluster) -> Outcome<Duration> {
-    let readings = verdict::wait_for(cluster, Expected::Ready);
+    let readings = verdict_check::wait_for(cluster, Expected::Ready);
     Expected::Ready.check(&readings)?;
-    Ok(verdict::predicted_time(&readings).ok_or("no time is promised")?)
+    Ok(verdict_check::predicted_time(&readings).ok_or("no time is promised")?)
 }
 
 fn until_status_shows(cluster: &Cluster, host: &str, text: &str) -> Outcome<String> {

@@ -193,7 +193,7 @@ fn until_all_know_each_other(cluster: &Cluster) -> Outcome {
         "each daemon to know the leader and a standby",
         LIMIT,
         || {
-            for reading in vip_lab::verdict::read(cluster) {
+            for reading in vip_lab::verdict_check::read(cluster) {
                 let knows = reading.verdict.as_ref().is_ok_and(|verdict| {
                     ["ready", "at-risk"].contains(&verdict.state.as_str())
                         && verdict

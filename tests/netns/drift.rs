@@ -9,7 +9,7 @@ use std::time::Duration;
 use libtest_mimic::{Failed, Trial};
 use vip_lab::cluster::{Cluster, Program, Setup, Store};
 use vip_lab::time::until;
-use vip_lab::verdict::{Verdict, read};
+use vip_lab::verdict_check::{Verdict, read};
 
 use crate::changed_checks::configure;
 use crate::{DAEMON, site_daemon};

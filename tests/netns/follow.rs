@@ -10,8 +10,8 @@ use vip_lab::chain;
 use vip_lab::cluster::{Cluster, Program, Setup, Store};
 use vip_lab::drill::CLIENTS;
 use vip_lab::observer::Change;
+use vip_lab::patroni_drill::Scene;
 use vip_lab::process::{Log, Process};
-use vip_lab::scene::Scene;
 use vip_lab::time::until;
 
 use crate::DAEMON;

@@ -4,7 +4,7 @@
 use std::path::Path;
 
 use libtest_mimic::{Failed, Trial};
-use vip_lab::pair::{self, Outcome};
+use vip_lab::keepalived_comparison::{self, Outcome};
 
 use crate::DAEMON;
 
@@ -26,7 +26,7 @@ pub(crate) fn trials() -> Vec<Trial> {
 
 fn compare(seed: u32) -> Result<(), Failed> {
     let logs = Path::new("/run/imported").join(seed.to_string());
-    let why = match pair::play(seed, DAEMON.as_ref(), &logs) {
+    let why = match keepalived_comparison::play(seed, DAEMON.as_ref(), &logs) {
         Ok(Outcome::Same | Outcome::Named(_)) => return Ok(()),
         Ok(Outcome::Refused(why) | Outcome::Unnamed(why)) => why,
         Err(error) => format!("{error:#}"),

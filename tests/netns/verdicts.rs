@@ -4,7 +4,7 @@
 use libtest_mimic::{Failed, Trial};
 use vip_lab::cluster::Store;
 use vip_lab::runner::ALONE;
-use vip_lab::verdict::State;
+use vip_lab::verdict_check::State;
 
 use crate::DAEMON;
 

@@ -4,6 +4,9 @@
 //! Everything runs inside a [`sandbox`] of Linux namespaces, which does not affect the machine,
 //! needs no network, and disappears with the process. The lab does not use the product's crates,
 //! because it tests the product as a black box.
+//!
+//! This is the library that the test suites use. `commands/` has the program `cargo lab`, which
+//! uses the library too, but is not part of it.
 
 pub mod sandbox;
 
@@ -18,11 +21,11 @@ pub mod chaos;
 pub mod cluster;
 pub mod drill;
 pub mod exodus;
+pub mod keepalived_comparison;
 pub mod machine;
-pub mod pair;
+pub mod patroni_drill;
 pub mod process;
-pub mod scene;
-pub mod verdict;
+pub mod verdict_check;
 
 pub mod observer;
 pub mod usage;

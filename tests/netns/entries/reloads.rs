@@ -8,7 +8,7 @@ use nix::sys::signal::Signal;
 use vip_lab::cluster::{Group, Host, SETTLE_LIMIT, SharedFile, Store};
 use vip_lab::process::{Log, Process};
 use vip_lab::time::until;
-use vip_lab::verdict::{self, Expected};
+use vip_lab::verdict_check::{self, Expected};
 
 use super::{
     Outcome, daemon, leader, moved_groups, on_both_stores, reload_all, setup, successor, trial,
@@ -79,7 +79,7 @@ fn edited(store: Store) -> Result<(), String> {
         let new = successor(cluster, 2, &old)?;
         cluster.heal_group_check(&old, &new_check)?;
         cluster.select_group(1);
-        Expected::Ready.check(&verdict::wait_for(cluster, Expected::Ready))?;
+        Expected::Ready.check(&verdict_check::wait_for(cluster, Expected::Ready))?;
         assert_eq!(moved_groups(cluster, start)?, [2]);
 
         cluster.crash(&new)?;

@@ -2,8 +2,8 @@
 //! hosts.
 
 use vip_lab::cluster::Cluster;
-use vip_lab::verdict::Expected::{self, AtRisk, Down, Ready};
-use vip_lab::verdict::wait_for;
+use vip_lab::verdict_check::Expected::{self, AtRisk, Down, Ready};
+use vip_lab::verdict_check::wait_for;
 
 use super::TestResult;
 use super::stand_in::Patroni;

@@ -16,7 +16,7 @@ use crate::drill::CLIENTS;
 use crate::observer::AddressEvent;
 use crate::observer::measure::{self, Span};
 use crate::time::{Timeout, until};
-use crate::verdict::{self, Cost, Expected};
+use crate::verdict_check::{self, Cost, Expected};
 
 /// How long after the last fault is healed a host must answer at the latest. A session may live
 /// twice its TTL of 10 s, and as long again if Consul has changed its Raft leader; then comes the
@@ -138,11 +138,11 @@ pub fn run(
         .collect();
     let clients = cluster.connect_clients(CLIENTS, &leader)?;
     let is_checked = verdicts == Verdicts::Checked && faults.len() == 1;
-    let readings = is_checked.then(|| verdict::wait_for(cluster, Expected::Ready));
+    let readings = is_checked.then(|| verdict_check::wait_for(cluster, Expected::Ready));
     let is_loss = faults.iter().all(|fault| fault.kind.is_loss_of_machine());
     let promised = readings
         .as_deref()
-        .and_then(verdict::predicted_time)
+        .and_then(verdict_check::predicted_time)
         .filter(|_| is_loss);
     let not_ready = readings.and_then(|readings| Expected::Ready.check(&readings).err());
     tell(&named, &leader);
