@@ -93,7 +93,7 @@ fn disk(part: Part) {
 }
 
 /// Runs only on etcd 3.4, because later versions take minutes to notice a broken link. Daemons on
-/// the members' machines test the links themselves; see `tests/netns/hidden_defects.rs`.
+/// the members' machines test the links themselves; see `tests/netns/status/hidden_defects.rs`.
 fn link() {
     let etcd = Watched::start(Part::Etcd34);
     let [one, other] = etcd.followers;
