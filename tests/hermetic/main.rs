@@ -17,7 +17,6 @@ mod driver;
 mod health;
 mod hooks;
 mod hostile;
-mod http;
 mod import;
 mod import_checks;
 mod import_entries;

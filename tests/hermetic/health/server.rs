@@ -7,10 +7,9 @@ use std::time::Duration;
 
 use tokio::runtime::Handle;
 use tokio::sync::watch;
+use vip_lab::http::{self, Answer, response};
 use vip_store::access::{Access, Endpoint};
 use vip_store::consul::Client;
-
-use crate::http::{self, Answer, response};
 
 /// The status that makes [`Server::agent`] close the connection instead of answering.
 pub(super) const BREAK: u16 = 0;

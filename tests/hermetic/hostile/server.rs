@@ -4,9 +4,8 @@ use std::io::Write;
 use std::sync::mpsc::{Receiver, channel};
 use std::time::Duration;
 
+use vip_lab::http::{self, Answer, response};
 use vip_store::consul::lock::LOCK_FLAG;
-
-use crate::http::{self, Answer, response};
 
 /// How the server answers when a key is read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -10,9 +10,8 @@ use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use serde_json::{Value, json};
 use vip_base::lock::lock;
+use vip_lab::http::{Answer, Request, Server, response};
 use vip_store::consul::lock::LOCK_FLAG;
-
-use crate::http::{Answer, Request, Server, response};
 
 /// The data that the mock Consul serves.
 #[derive(Default)]

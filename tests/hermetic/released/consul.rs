@@ -7,11 +7,11 @@ use std::sync::{Arc, Mutex};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use serde_json::{Value, json};
+use vip_lab::http::{Answer, Request, Server, response};
 use vip_store::access::{Access, Endpoint};
 use vip_store::consul::Client;
 
 use super::KEY;
-use crate::http::{Answer, Request, Server, response};
 
 /// The mock server. Its threads end with the process.
 pub(super) struct Consul {

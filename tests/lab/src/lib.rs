@@ -32,6 +32,7 @@ pub mod usage;
 
 pub mod clock;
 pub mod history;
+pub mod http;
 pub mod random;
 pub mod time;
 pub mod worker;

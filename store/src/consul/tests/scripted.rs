@@ -1,17 +1,13 @@
 //! A scripted HTTP server that simulates network faults and broken Consul agents in tests.
 
-#[path = "../../../../tests/hermetic/http.rs"]
-#[expect(dead_code, reason = "these tests do not look at the path of a request")]
-mod http;
-
 use std::io::{self, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 
 use vip_base::lock::lock;
+use vip_lab::http::{self, Answer};
 
-use self::http::Answer;
 use crate::access::{Access, Endpoint};
 
 /// Returns connection settings for these URLs, without credentials or other options.

@@ -1,7 +1,7 @@
 //! An HTTP server for tests, which answers each request by calling a handler function.
 //!
-//! Handlers return raw text, so they can also send malformed responses. The tests in `store/` use
-//! this file too.
+//! Handlers return raw text, so they can also send malformed responses. The server needs no
+//! sandbox; `tests/hermetic` and the unit tests in `store/` use it.
 
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
@@ -14,23 +14,23 @@ const TLS_HANDSHAKE: u8 = 0x16;
 
 /// A server on a free port of this host. Its threads end with the process, or with the client's
 /// connections.
-pub(crate) struct Server {
-    pub(crate) address: SocketAddr,
+pub struct Server {
+    pub address: SocketAddr,
     connections: Arc<AtomicUsize>,
 }
 
 /// What a client has sent.
 #[derive(Default)]
-pub(crate) struct Request {
+pub struct Request {
     /// The request line and the headers, including the terminating empty line.
-    pub(crate) head: String,
-    pub(crate) body: Vec<u8>,
+    pub head: String,
+    pub body: Vec<u8>,
     /// Whether the client has begun a TLS handshake instead. Head and body are empty then.
-    pub(crate) is_tls: bool,
+    pub is_tls: bool,
 }
 
 /// What the server does after a request.
-pub(crate) enum Answer {
+pub enum Answer {
     /// Sends this text, which may be empty, and waits for the next request.
     Text(String),
     /// Sends this text, and closes the connection.
@@ -44,7 +44,8 @@ type Writer = dyn FnOnce(&mut TcpStream) -> io::Result<()>;
 
 impl Server {
     /// Starts a server. Each connection has a thread of its own, so `respond` may block.
-    pub(crate) fn start(respond: impl Fn(Request) -> Answer + Send + Sync + 'static) -> Self {
+    #[expect(clippy::unwrap_used, reason = "a test cannot go on without its server")]
+    pub fn start(respond: impl Fn(Request) -> Answer + Send + Sync + 'static) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = listener.local_addr().unwrap();
         let connections = Arc::new(AtomicUsize::new(0));
@@ -63,35 +64,35 @@ impl Server {
         }
     }
 
-    pub(crate) fn url(&self) -> String {
+    pub fn url(&self) -> String {
         format!("http://{}", self.address)
     }
 
     /// Returns how many connections were opened so far.
-    pub(crate) fn connections(&self) -> usize {
+    pub fn connections(&self) -> usize {
         self.connections.load(Ordering::SeqCst)
     }
 }
 
 impl Request {
     /// Returns the path and the query.
-    pub(crate) fn target(&self) -> &str {
+    pub fn target(&self) -> &str {
         self.head.split(' ').nth(1).unwrap_or_default()
     }
 
     /// Returns the path without the query.
-    pub(crate) fn path(&self) -> &str {
+    pub fn path(&self) -> &str {
         self.target().split('?').next().unwrap_or_default()
     }
 }
 
 impl Answer {
     /// Sends nothing, and closes the connection.
-    pub(crate) const CLOSE: Self = Self::Last(String::new());
+    pub const CLOSE: Self = Self::Last(String::new());
 }
 
 /// Returns a complete HTTP response. Each of `headers` is a header line without its CRLF.
-pub(crate) fn response(status: u16, headers: &[&str], body: &str) -> String {
+pub fn response(status: u16, headers: &[&str], body: &str) -> String {
     let headers: String = headers.iter().flat_map(|line| [line, "\r\n"]).collect();
     let length = body.len();
     format!("HTTP/1.1 {status} x\r\n{headers}Content-Length: {length}\r\n\r\n{body}")
