@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use tracing_subscriber::filter::{LevelFilter, Targets};
-use tracing_subscriber::layer::SubscriberExt;
+use tracing_subscriber::layer::{Layered, SubscriberExt};
 use tracing_subscriber::registry::Registry;
 use tracing_subscriber::reload;
 use tracing_subscriber::util::SubscriberInitExt;
@@ -41,13 +41,18 @@ pub(crate) const FATAL: &str = "vip_elector::fatal";
 const LOST: &str = "log lines were dropped because the log's reader did not keep up; check \
     whether the reader is stalled or its disk is full";
 
+/// The subscriber below the level filter: the formats, and the rate limit for warnings.
+type Outputs =
+    Layered<repeats::Layered, Layered<Vec<Box<dyn Layer<Registry> + Send + Sync>>, Registry>>;
+
 /// A handle for reconfiguring and flushing the running log.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub(crate) struct Logging {
     /// The format that `auto` resolves to. It is determined once, because `fstat` on the output may
     /// block if its disk hangs.
     auto: LogFormat,
-    shapes: [(LogFormat, reload::Handle<Targets, Registry>); 4],
+    shapes: [(LogFormat, reload::Handle<LevelFilter, Registry>); 4],
+    levels: reload::Handle<Targets, Outputs>,
     repeats: Repeats,
     writer: Writer,
 }
@@ -56,8 +61,9 @@ impl Logging {
     /// Changes the format and the level of later lines.
     pub(crate) fn change(&self, log: &Log) {
         let log = resolved(log, self.auto);
+        // Reloading only fails if the subscriber has been dropped.
+        let _ = self.levels.reload(levels(&log));
         for (format, filter) in &self.shapes {
-            // Reloading only fails if the subscriber has been dropped.
             let _ = filter.reload(wanted(*format, &log));
         }
     }
@@ -117,9 +123,13 @@ pub(crate) fn init(log: &Log) -> io::Result<Logging> {
         Journald::open(&writer).with_filter(of_journald).boxed(),
     ];
     let repeats = Repeats::default();
+    // Only the outermost layer can disable a call site for good. Otherwise, each trace message of
+    // the HTTP/2 library would be offered to every format at run time.
+    let (of_level, levels) = reload::Layer::new(levels(&log));
     tracing_subscriber::registry()
         .with(layers)
         .with(repeats.layer())
+        .with(of_level)
         .init();
     Ok(Logging {
         auto,
@@ -129,6 +139,7 @@ pub(crate) fn init(log: &Log) -> io::Result<Logging> {
             (LogFormat::Go, go),
             (LogFormat::Journald, journald),
         ],
+        levels,
         repeats,
         writer,
     })
@@ -143,11 +154,16 @@ fn resolved(log: &Log, auto: LogFormat) -> Log {
     Log { format, ..*log }
 }
 
-/// Returns the level filter for `format`, which is off unless that format is the configured one.
-fn wanted(format: LogFormat, log: &Log) -> Targets {
-    if format != log.format {
-        return Targets::new().with_default(LevelFilter::OFF);
+/// Returns the filter for `format`, which is off unless that format is the configured one.
+fn wanted(format: LogFormat, log: &Log) -> LevelFilter {
+    match format == log.format {
+        true => LevelFilter::TRACE,
+        false => LevelFilter::OFF,
     }
+}
+
+/// Returns the filter for the configured log level.
+fn levels(log: &Log) -> Targets {
     let level: LevelFilter = log.level.into();
     // Libraries log much that is not worth an operator's time: only their warnings and errors are
     // written.
