@@ -5,7 +5,8 @@ use std::error::Error;
 use std::time::{Duration, Instant};
 
 use libtest_mimic::{Failed, Trial};
-use vip_lab::cluster::{Cluster, Network, Program, ProxyFault, Setup, Store};
+use vip_lab::cluster::{Cluster, Group, Network, Program, ProxyFault, Setup, Store};
+use vip_lab::exodus;
 use vip_lab::netns::Losses;
 use vip_lab::time::until;
 
@@ -17,6 +18,9 @@ type Outcome = Result<(), Box<dyn Error>>;
 type Test = fn(&mut Cluster, &str) -> Outcome;
 
 const LIMIT: Duration = Duration::from_secs(30);
+
+/// So many groups that a standby needs more than 10 s to probe each VIP once.
+const GROUPS: u16 = 48;
 
 pub(crate) fn trials() -> Vec<Trial> {
     let tests: [(&str, Test); 5] = [
@@ -35,17 +39,21 @@ pub(crate) fn trials() -> Vec<Trial> {
             own_address_blinks,
         ),
     ];
-    tests
-        .map(|(name, test)| Trial::test(name, move || run(test)))
-        .into()
+    let mut trials = Vec::from(tests.map(|(name, test)| Trial::test(name, move || run(1, test))));
+    let name = "leader_with_dead_port_hands_over_all_groups_together";
+    trials.push(Trial::test(name, || run(GROUPS, dead_with_groups)));
+    trials
 }
 
-fn run(test: Test) -> Result<(), Failed> {
+fn run(groups: u16, test: Test) -> Result<(), Failed> {
     let program = Program::manager(DAEMON).with_site_times().proxied();
-    let setup = Setup::new()
+    let mut setup = Setup::new()
         .store(Store::Etcd)
         .store_apart()
         .daemon(program.clone());
+    if groups > 1 {
+        setup = setup.groups(groups);
+    }
     Ok(setup.run(|cluster, _| {
         let hosts = cluster.hosts().iter();
         for (host, address) in
@@ -54,14 +62,17 @@ fn run(test: Test) -> Result<(), Failed> {
             let listen = format!("--peer-listen={address}:8547");
             cluster.install_daemon(&host, program.clone().args([listen]))?;
             // Announce so often that a gratuitous ARP arrives during every probe of the VIP.
-            configure(
-                cluster.host(&host)?,
-                "announce-count: 100, announce-interval: 100ms",
-            )?;
+            if groups == 1 {
+                let options = "announce-count: 100, announce-interval: 100ms";
+                configure(cluster.host(&host)?, options)?;
+            }
             cluster.stop_daemon(&host)?;
             cluster.start_daemon(&host)?;
         }
         let leader = cluster.settle(LIMIT)?;
+        if groups > 1 {
+            exodus::gather(cluster, &leader)?;
+        }
         until_ready(cluster, &leader)?;
         test(cluster, &leader)
     })?)
@@ -102,6 +113,27 @@ fn dead(cluster: &mut Cluster, leader: &str) -> Outcome {
     cluster.wait_for_successor(start, leader, LIMIT)?;
     let log = cluster.host(leader)?.log();
     log.wait_for("no standby could reach the VIP on this host", from, LIMIT)?;
+    Ok(())
+}
+
+fn dead_with_groups(cluster: &mut Cluster, leader: &str) -> Outcome {
+    let moved = |cluster: &Cluster| {
+        let present = cluster.addresses().present();
+        let is_elsewhere = |group: &&Group| {
+            let mut holders = present.get(&group.address()).into_iter().flatten();
+            holders.any(|holder| **holder != *leader)
+        };
+        cluster.groups().iter().filter(is_elsewhere).count()
+    };
+    cluster.cut_off(leader, Network::Clients)?;
+    for (wanted, limit) in [(1, LIMIT), (GROUPS.into(), Duration::from_secs(5))] {
+        until(&format!("{wanted} VIPs to move"), limit, || {
+            let moved = moved(cluster);
+            (moved >= wanted)
+                .then_some(())
+                .ok_or(format!("{moved} have"))
+        })?;
+    }
     Ok(())
 }
 
