@@ -101,7 +101,8 @@ impl MachineContext {
                 false => self.listener.depose(now, &mut self.outbox),
             }
         } else if asked_at.is_some() && self.listener.last_heartbeat_at() > asked_at {
-            // The request may have been lost, so repeat it with each heartbeat.
+            // The request may have been lost, so repeat it with each heartbeat that this group
+            // processes. A process with several groups passes few heartbeats on.
             self.ask_for_lock(now, own);
         }
         if self.neighbours_due().is_none_or(|at| now < at) {

@@ -110,6 +110,10 @@ impl Connectivity {
         // group asked for it. Accept a reply that is up to one interval older than our request.
         self.reaches_others =
             matches!(neighbours, Neighbours::Others(at) if at + CUT_OFF_INTERVAL >= self.probed_at);
+        if !matches!(neighbours, Neighbours::Others(_)) {
+            // This host is no better connected than the leader, so it stops asking for the lock.
+            self.asked_for_lock_at = None;
+        }
         if self.cut_off {
             self.due = now + CUT_OFF_INTERVAL;
         }

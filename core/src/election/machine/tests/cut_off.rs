@@ -317,6 +317,17 @@ fn standby_asks_cut_off_leader_for_lock_and_deposes_it_only_if_it_stays() {
 }
 
 #[test]
+fn standby_stops_asking_for_lock_once_it_is_cut_off_too() {
+    let mut bench = standby_of_dead_port();
+    assert!(!deposes_within(&mut bench, 1_400, true, Neighbours::Others));
+    assert!(requests_for_lock(&bench) > 0);
+    bench.step(Event::Neighbours(Neighbours::NoReplies));
+    bench.sent.clear();
+    assert!(!deposes(&mut bench, true, |_| Neighbours::NoReplies));
+    assert_eq!(requests_for_lock(&bench), 0);
+}
+
+#[test]
 fn port_that_returns_within_lock_delay_keeps_vip() {
     let mut bench = standby_of_dead_port();
     assert!(!deposes_within(&mut bench, 1_000, true, Neighbours::Others));
