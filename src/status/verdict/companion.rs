@@ -5,9 +5,9 @@
 //! provider routes it. Finding no vip-manager does not tell these cases apart, because vip-manager
 //! may run in a container. So the daemon assumes vip-manager unless it has evidence to the contrary.
 //!
-//! Two setups count as such evidence: the host has an `on-standby` hook, or the IP was on each host
-//! before that host led. The second cannot be recognised with more than 100 groups, or if the IP
-//! was added while the host led.
+//! If no host has seen vip-manager, two setups count as such evidence: the host has an `on-standby`
+//! hook, or the IP was on each host before that host led. The second cannot be recognised with more
+//! than 100 groups, or if the IP was added while the host led.
 //!
 //! Only the former leader's daemon can see a VIP that vip-manager has left behind. If that daemon
 //! stays stopped, the other hosts report the problem for at most a minute, and with more than 100

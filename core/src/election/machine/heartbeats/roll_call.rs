@@ -9,8 +9,9 @@
 //! delays no takeover.
 //!
 //! If the chosen standby has just died, a switchover or preemption waits, and after any other
-//! step-down another host takes over within a second. With `vouch: off`, or if the standby dies
-//! during the handover, that takes `liveness-ttl` plus the long lock-delay.
+//! step-down another host takes over within a second. That takes `liveness-ttl` plus the long
+//! lock-delay with `vouch: off`, without heartbeats, with more than 100 groups, or if the standby
+//! dies during the handover.
 
 use alloc::string::String;
 use alloc::vec::Vec;

@@ -1,10 +1,10 @@
 //! Pure: when a leader that holds the lock acts on a [`StepDown`].
 //!
-//! Alongside vip-manager, a leader first replaces its name in the trigger key with
-//! `NAME (leaving)`, which makes its vip-manager remove the VIP, and passes the lock on once the
-//! VIP is gone. If the VIP stays, a planned move is cancelled, and an automatic move is retried
-//! after 10 s to 10 minutes. A host that became the leader less than one `interval` of
-//! vip-manager ago can hand over too early, because its vip-manager may not have added the VIP yet.
+//! Alongside vip-manager, a planned move first waits for vip-manager to remove the VIP, and is
+//! cancelled if the VIP stays. A cancelled preemption is retried after 10 s to 10 minutes. Any
+//! other step-down gives up the lock even if the VIP stays. A host that became the leader less than
+//! one `interval` of vip-manager ago can hand over too early, because its vip-manager may not have
+//! added the VIP yet.
 
 use core::time::Duration;
 

@@ -5,7 +5,8 @@
 //! cause is a configuration mistake, or a change that has not reached all hosts yet. Either way,
 //! clients use the last leader's VIPs, so hosts with those VIPs are preferred as the next leader.
 //!
-//! A host that has none of the last leader's VIPs therefore waits for up to 10 s before it leads.
+//! A host that has none of the last leader's VIPs therefore waits for 10 s before it leads, if
+//! another candidate has one of them.
 
 use alloc::sync::Arc;
 use core::net::IpAddr;
