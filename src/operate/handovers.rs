@@ -45,6 +45,12 @@ pub(super) enum HandoverError {
     StoreUnreachable(String),
     #[error("the leader ignored the request; see the leader's log")]
     Ignored,
+    /// The leader has dropped the request, and the named target is no longer a candidate.
+    #[error(
+        "{0} has stopped responding or can no longer lead, so the switchover was cancelled and the \
+         leader is unchanged; see `vip-elector status`"
+    )]
+    TargetLost(String),
     /// The named leader refused the handover, because vip-manager did not remove the VIP.
     #[error(
         "{0} is still the leader, because its vip-manager did not remove {1}; start or \
@@ -102,6 +108,7 @@ impl Reason for HandoverError {
             Self::AlreadyRequested
             | Self::HookFailed(_)
             | Self::Ignored
+            | Self::TargetLost(_)
             | Self::TimedOut
             | Self::NotCancelled
             | Self::OtherLeader { .. }
@@ -132,8 +139,8 @@ impl Request {
         self.succession.update(now);
         let is_requested = is_request_present(self.index, &now.entries.read);
         let Succession { session, to, .. } = &self.succession;
-        let Some(outcome) = outcome(session.as_ref(), to.as_deref(), is_requested, &now.lock)
-        else {
+        let (session, to, below) = (session.as_ref(), to.as_deref(), &now.entries.read);
+        let Some(outcome) = outcome(session, to, is_requested, &now.lock, below) else {
             return true;
         };
         let outcome = match self.succession.removal {
@@ -342,10 +349,15 @@ fn outcome(
     to: Option<&str>,
     is_requested: bool,
     state: &LockState,
+    below: &GroupRead,
 ) -> Option<Result<String, HandoverError>> {
     match state {
         LockState::Held { by, .. } if session == Some(by) => {
-            (!is_requested).then_some(Err(HandoverError::Ignored))
+            let is_lost = |to: &&str| below.candidates.iter().all(|host| host.value != *to);
+            (!is_requested).then(|| match to.filter(is_lost) {
+                Some(to) => Err(HandoverError::TargetLost(one_line(to))),
+                None => Err(HandoverError::Ignored),
+            })
         }
         LockState::Held { value, .. } => Some(match to {
             Some(to) if to != value => Err(HandoverError::OtherLeader {
@@ -401,6 +413,7 @@ mod tests {
                 to,
                 is_request_present(Some(7), below),
                 state,
+                below,
             )
         };
         let held = |value: &str| LockState::Held {
@@ -424,6 +437,8 @@ mod tests {
         assert!(ignored.contains("ignored the request"), "{ignored}");
         let replaced = failed(None, &held("web1"), Some(8));
         assert!(replaced.contains("ignored the request"), "{replaced}");
+        let lost = failed(Some("web2"), &held("web1"), None);
+        assert!(lost.starts_with("web2 has stopped responding"), "{lost}");
         let refused = failed(Some("web3"), &held("web2"), None);
         assert!(
             refused.contains("web2 became the leader instead of web3"),

@@ -211,8 +211,8 @@ fn next_leader(facts: &VerdictFacts<'_>, election: Election<'_>, why: &str) -> R
 /// extend its lease.
 fn guarded(state: &LockState) -> String {
     let Some(leader) = lost_leader(state) else {
-        return "no host holds the lock because the trigger key was deleted or overwritten; the \
-            previous leader may still have the VIP"
+        return "no host holds the lock because the leader's session has ended, or the trigger \
+            key was deleted or overwritten; the previous leader may still have the VIP"
             .to_owned();
     };
     format!(
