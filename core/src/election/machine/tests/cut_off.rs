@@ -342,7 +342,7 @@ fn successor_on_request(mut bench: Bench, found: Neighbours, group: GroupId) -> 
     let (from, message) = (voter(3).session, Message::SteppingDown { group });
     bench.step(Event::Received {
         at: bench.now,
-        from: voter(3).contact.unwrap().address,
+        from: voter(3).contact?.address,
         received: Datagram::new(bench.now, &from, &ours().session, message),
     });
     if !bench.leads() {
