@@ -123,8 +123,8 @@ pub(crate) fn init(log: &Log) -> io::Result<Logging> {
         Journald::open(&writer).with_filter(of_journald).boxed(),
     ];
     let repeats = Repeats::default();
-    // Only the outermost layer can disable a call site for good. Otherwise, each trace message of
-    // the HTTP/2 library would be offered to every format at run time.
+    // Only the outermost layer can disable a call site permanently. Otherwise, each trace message
+    // of the HTTP/2 library would be offered to every format at run time.
     let (of_level, levels) = reload::Layer::new(levels(&log));
     tracing_subscriber::registry()
         .with(layers)

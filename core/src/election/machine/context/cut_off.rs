@@ -101,8 +101,8 @@ impl MachineContext {
                 false => self.listener.depose(now, &mut self.outbox),
             }
         } else if asked_at.is_some() && self.listener.last_heartbeat_at() > asked_at {
-            // The request may have been lost, so repeat it with each heartbeat that this group
-            // processes. A process with several groups passes few heartbeats on.
+            // The request for the lock may have been lost, so repeat it after each heartbeat. With
+            // several groups, the shared socket answers most heartbeats, so repeats are rarer.
             self.ask_for_lock(now, own);
         }
         if self.neighbours_due().is_none_or(|at| now < at) {
