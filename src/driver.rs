@@ -20,6 +20,7 @@ use futures_util::future::BoxFuture;
 use futures_util::stream::BoxStream;
 use futures_util::{FutureExt, StreamExt};
 use tokio::sync::{AcquireError, OwnedSemaphorePermit, Semaphore, mpsc, oneshot, watch};
+use tracing::info;
 use vip_base::clock::Clock;
 use vip_core::election::call::FailureKind;
 use vip_core::election::health::Health;
@@ -537,6 +538,7 @@ impl<S: Store, C: Clock, M: SessionRecorder, O: Peers> Driver<S, C, M, O> {
         self.machine.observe(Observation::Fence { works });
         let hooks = self.runner.hooks.configured();
         self.machine.observe(Observation::Hooks(hooks));
+        self.report_muted_vip();
         let actions = self.machine.step(now, event);
         let mut is_quiet = actions
             .iter()
@@ -588,6 +590,18 @@ impl<S: Store, C: Clock, M: SessionRecorder, O: Peers> Driver<S, C, M, O> {
     fn fence_works(&self) -> bool {
         let snapshot = self.snapshot_tx.borrow();
         snapshot.about.obstacles.no_fence.borrow().is_none()
+    }
+
+    /// Tells the state machine if the VIP that the previous process left has been muted. The kernel
+    /// sends no notification of that, so the fence is read before each step.
+    fn report_muted_vip(&mut self) {
+        let (desired, probes) = (self.machine.desired_vip_state(), &self.runner.probes);
+        if desired.is_some_and(|desired| desired.target == VipTarget::Kept)
+            && probes.as_ref().is_some_and(|probes| probes.is_vip_muted())
+        {
+            info!("the previous process's lease has ended; removing its VIP, if still present");
+            self.machine.observe(Observation::VipMuted);
+        }
     }
 
     fn listen_for_claims(&mut self) {

@@ -154,6 +154,16 @@ impl Probes for GroupProbes {
         })
     }
 
+    fn is_vip_muted(&self) -> bool {
+        let kernel = self.prober.kernel.as_ref();
+        kernel.is_some_and(|kernel| {
+            self.group
+                .vips
+                .iter()
+                .any(|vip| kernel.is_muted(vip.address))
+        })
+    }
+
     fn check_local_vip(&self) -> (Option<Duration>, Option<IpAddr>) {
         let found = self
             .host_checks

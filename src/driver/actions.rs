@@ -83,6 +83,9 @@ pub trait Probes: Send {
         last: Option<Occupant>,
     ) -> BoxFuture<'static, Event>;
 
+    /// Returns whether the fence is dropping the packets of one of the VIPs.
+    fn is_vip_muted(&self) -> bool;
+
     /// Performs [`Action::CheckAddress`]: checks whether vip-manager still has the VIP on this
     /// host.
     ///

@@ -11,7 +11,6 @@ use vip_core::vip::duplicates::holders;
 use super::cluster::Member;
 use super::vip_check::VipChecker;
 use crate::config::{Group, Vip};
-use crate::vip::fence::leftovers;
 use crate::vip::shared_kernel::SharedKernel;
 
 pub(crate) struct Network {
@@ -73,11 +72,8 @@ impl Network {
     }
 
     pub(super) fn is_muted(&self) -> bool {
-        self.vips.iter().any(|vip| match &self.kernel.fence {
-            Some(fence) => fence.mutes(vip.address),
-            // This process does not use the nftables fence, but an earlier one may have left an
-            // entry that drops the VIP's packets.
-            None => leftovers::is_mute(vip.address),
-        })
+        self.vips
+            .iter()
+            .any(|vip| self.kernel.is_muted(vip.address))
     }
 }

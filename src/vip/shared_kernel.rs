@@ -1,5 +1,7 @@
 //! The access to this host's kernel that all groups of a process share.
 
+use std::collections::BTreeSet;
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use tokio::runtime::Handle;
@@ -13,7 +15,7 @@ use crate::config::{AddressOptions, KernelLease};
 use crate::vip::add_permits::AddPermits;
 use crate::vip::announcement_queue::AnnouncementQueue;
 use crate::vip::conflict_monitor::ConflictMonitor;
-use crate::vip::fence::AddressFence;
+use crate::vip::fence::{AddressFence, leftovers};
 
 /// The netlink connection, packet sockets and fence that all VIPs of a process share.
 pub(crate) struct SharedKernel {
@@ -39,6 +41,8 @@ pub(crate) struct SharedKernel {
     pub no_fence: watch::Receiver<Option<String>>,
     /// The options that apply to all VIPs.
     pub options: AddressOptions,
+    /// If this process has no fence, the VIPs that an earlier process's fence listed at startup.
+    fenced_earlier: BTreeSet<IpAddr>,
 }
 
 impl SharedKernel {
@@ -66,6 +70,10 @@ impl SharedKernel {
             clients.clone(),
         )?);
         let conflicts = ConflictMonitor::start(Arc::clone(&netlink), Arc::clone(&announcements));
+        let fenced_earlier = match fence {
+            Some(_) => BTreeSet::new(),
+            None => leftovers::fenced(),
+        };
         Ok(Self {
             runtime: Handle::current(),
             clock,
@@ -77,7 +85,17 @@ impl SharedKernel {
             fence,
             no_fence,
             options,
+            fenced_earlier,
         })
+    }
+
+    /// Returns whether nftables is dropping a VIP's packets. That can happen even if this process
+    /// has no fence, because an earlier process may have left one.
+    pub(crate) fn is_muted(&self, address: IpAddr) -> bool {
+        match &self.fence {
+            Some(fence) => fence.mutes(address),
+            None => self.fenced_earlier.contains(&address) && leftovers::is_mute(address),
+        }
     }
 }
 

@@ -249,6 +249,7 @@ impl Machine {
     pub fn observe(&mut self, observation: Observation) {
         match observation {
             Observation::Fence { works } => self.core.vip.set_fence_works(works),
+            Observation::VipMuted => self.core.vip.give_up_inherited(),
             Observation::Vouched { at } => {
                 self.core.vouching.promise(at);
                 self.core.listener.record_delegated_vouch(at);

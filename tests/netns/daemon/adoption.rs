@@ -13,6 +13,7 @@ use vip_lab::time::until;
 
 use crate::DAEMON;
 use crate::single_host::LIMIT;
+use crate::vip::busy_kernel::nft;
 
 type Test = fn(&mut Cluster, &str) -> Result<(), Box<dyn Error>>;
 
@@ -57,7 +58,12 @@ pub(crate) fn trials() -> Vec<Trial> {
     let short = Setup::new().daemon(beating("--peer-interval=170ms"));
     let patient = Setup::new().daemon(restartable());
     let quiet = Setup::new().daemon(restartable().args(["--address-lifetime=15s"]));
-    let tests: [(&str, Setup, Test); 6] = [
+    let tests: [(&str, Setup, Test); 7] = [
+        (
+            "restarted_daemon_removes_muted_vip_before_adding_it_again",
+            Setup::new().daemon(restartable()),
+            restarted_while_muted,
+        ),
         (
             "restarted_daemon_adds_vip_again_when_address_lifetime_is_configured",
             quiet.supervised(Duration::from_millis(200)),
@@ -113,6 +119,31 @@ fn restarted_with_a_lifetime(cluster: &mut Cluster, leader: &str) -> Result<(), 
     Ok(())
 }
 
+/// Another host may have led while the VIP was muted, so the VIP must not simply be unmuted.
+fn restarted_while_muted(cluster: &mut Cluster, leader: &str) -> Result<(), Box<dyn Error>> {
+    let (events, start) = (cluster.addresses().events()?.len(), Instant::now());
+    cluster.kill_daemon(leader)?;
+    // End the lease in the fence by hand. A lease that runs out leaves too little time to restart
+    // the daemon before the kernel removes the VIP.
+    let end_lease = "flush set ip vip-elector live; flush set arp vip-elector live";
+    nft(cluster.host(leader)?, end_lease)?;
+    cluster.start_daemon(leader)?;
+    until("the VIP to be removed and added", LIMIT, || {
+        let news = cluster
+            .addresses()
+            .events()
+            .map_err(|error| error.to_string())?;
+        match Vec::from_iter(news[events..].iter().map(|event| event.change))[..] {
+            [Change::Gone, Change::Appeared] => Ok(()),
+            ref other => Err(format!("{other:?}")),
+        }
+    })?;
+    cluster.wait_for_answers(Instant::now(), LIMIT)?;
+    let successor = cluster.wait_for_successor(start, leader, Duration::from_secs(2));
+    assert!(successor.is_err(), "the address has moved");
+    Ok(())
+}
+
 pub(crate) fn restarted(cluster: &mut Cluster, leader: &str) -> Result<(), Box<dyn Error>> {
     const ROUNDS: u32 = 2;
     let (events, start) = (cluster.addresses().events()?.len(), Instant::now());
@@ -133,7 +164,7 @@ pub(crate) fn restarted(cluster: &mut Cluster, leader: &str) -> Result<(), Box<d
 }
 
 /// The short lease may expire before a busy machine has restarted the daemon. The VIP may therefore
-/// disappear, but only because the kernel expired it or the leader's lease expired.
+/// disappear, but only because the kernel expired it or a lease has ended.
 fn restarted_with_a_short_lease(cluster: &mut Cluster, leader: &str) -> Result<(), Box<dyn Error>> {
     let log = cluster.host(leader)?.log().clone();
     for _ in 0..2 {
@@ -146,7 +177,8 @@ fn restarted_with_a_short_lease(cluster: &mut Cluster, leader: &str) -> Result<(
         let (mark, events) = (log.len(), cluster.addresses().events()?.len());
         let took = restart(cluster, leader, Duration::from_secs(1) + KERNEL_LATENESS)?;
         let output = |text| log.wait_for(text, mark, Duration::ZERO).is_ok();
-        let has_lapsed = output("the leader's lease expired");
+        let has_lapsed = output("the leader's lease expired")
+            || output("the previous process's lease has ended");
         assert!(has_lapsed || !output("address removed"), "it was taken off");
         let news = cluster.addresses().events()?.split_off(events);
         assert!(has_lapsed || took > RESTART || news.is_empty(), "{news:?}");

@@ -316,7 +316,7 @@ fn is_in_fence(host: &Host) -> TestResult<bool> {
     Ok(nft(host, "list ruleset")?.contains(&VIP.to_string()))
 }
 
-fn nft(host: &Host, commands: &str) -> TestResult<String> {
+pub(crate) fn nft(host: &Host, commands: &str) -> TestResult<String> {
     let output = host.command("nft").arg(commands).output()?;
     if !output.status.success() {
         // Listing can fail while the daemon is changing its tables. Return an error instead of

@@ -151,6 +151,11 @@ impl Kernel {
         (!is_mute).then_some(since)
     }
 
+    /// Returns whether the VIP is on the interface, but the fence drops its packets.
+    pub fn is_muted(&self, now: Duration) -> bool {
+        self.is_present() && self.answers_since(now).is_none()
+    }
+
     /// Returns when the fence would have muted the VIP. Returns `None` unless the VIP depends on
     /// the fence, another program removed the fence, and the daemon was killed or frozen before
     /// restoring it.

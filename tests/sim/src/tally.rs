@@ -28,13 +28,14 @@ macro_rules! inputs {
 inputs! {
     DeadlineReached, Completed, Vip, Remembered, Heard, Vouched, Neighbours, Probed, HolderAnswer,
     Looked, Reachability, Moved, Health, Withdraw, Stop, Turn, Fence, DelegatedVouch, Listened,
-    NewAddressesProbed, AddressLost, VipManager, HookEnded, Hooks
+    NewAddressesProbed, AddressLost, VipManager, HookEnded, Hooks, VipMuted
 }
 
 impl Given {
     pub(crate) const fn of_observation(observation: Observation) -> Self {
         match observation {
             Observation::Fence { .. } => Self::Fence,
+            Observation::VipMuted => Self::VipMuted,
             Observation::Vouched { .. } => Self::DelegatedVouch,
             Observation::Listened { .. } => Self::Listened,
             Observation::Hooks(_) => Self::Hooks,

@@ -131,6 +131,9 @@ pub enum Observation {
     /// Whether nftables can drop the VIP's packets when a lease ends. This is assumed to be `false`
     /// until it is first reported.
     Fence { works: bool },
+    /// The fence has muted the VIP that the previous process left, so that process's lease has
+    /// ended. This matters only while the desired state of the VIP is `Kept`.
+    VipMuted,
     /// The process's shared UDP socket has answered heartbeats for this group, promising the leader
     /// not to take the lock. The last such promise was made at or before `at`.
     Vouched { at: Timestamp },

@@ -62,6 +62,7 @@ impl World<'_> {
                 .or_else(|| self.next_input(seat, local));
             let fence_works = !self.hosts[seat].kernel.fence.is_lost
                 && self.game.broken_in_model != Some(ModelRule::SlowGrantCounts);
+            let is_muted = self.hosts[seat].kernel.is_muted(self.now);
             let host_state = &mut self.hosts[seat.host];
             let election = host_state.seats[seat.group]
                 .election
@@ -107,10 +108,12 @@ impl World<'_> {
                 election.reclaim.see(&input);
             }
             self.tally.gave(Given::of(&input));
-            for observation in [
-                Observation::Fence { works: fence_works },
-                Observation::Hooks(self.schedule.surroundings.hooks),
-            ] {
+            let observations = [
+                Some(Observation::Fence { works: fence_works }),
+                Some(Observation::Hooks(self.schedule.surroundings.hooks)),
+                is_muted.then_some(Observation::VipMuted),
+            ];
+            for observation in observations.into_iter().flatten() {
                 self.tally.gave(Given::of_observation(observation));
                 election.machine.observe(observation);
             }

@@ -81,6 +81,13 @@ impl Vip {
         desired.target = target;
     }
 
+    /// Requests the removal of the VIP that the previous process has added, if it is still kept.
+    pub(crate) fn give_up_inherited(&mut self) {
+        if self.is_kept() {
+            self.set_target(VipTarget::Absent);
+        }
+    }
+
     /// Returns whether the latest report shows that this daemon has the VIP on the interface.
     pub(crate) fn is_held(&self) -> bool {
         self.report().is_some_and(|report| report.held)
@@ -88,10 +95,7 @@ impl Vip {
 
     /// Returns whether the VIP that the previous process added has been up ever since.
     pub(crate) fn is_inherited(&self) -> bool {
-        self.is_held()
-            && self
-                .desired
-                .is_some_and(|desired| desired.target == VipTarget::Kept)
+        self.is_held() && self.is_kept()
     }
 
     /// Returns whether the VIP is supposed to be off this host, and its removal has been confirmed.
@@ -140,6 +144,11 @@ impl Vip {
     /// Returns whether enough of `lease` is left to add the VIP.
     pub(crate) fn can_add(&self, now: Timestamp, lease: &Lease) -> bool {
         lease.lifetime_to_add(now, self.fence_works).is_some()
+    }
+
+    fn is_kept(&self) -> bool {
+        self.desired
+            .is_some_and(|desired| desired.target == VipTarget::Kept)
     }
 
     fn current_report(&self) -> Option<&VipReport> {

@@ -11,10 +11,11 @@
 //! `liveness-ttl`. A daemon that cannot use its lock file trusts nothing in the runtime directory,
 //! because a second daemon may be writing there.
 //!
-//! A VIP that is still in place after the confirmation is not probed. With `address-lifetime`, the
-//! VIP is removed and probed instead, because it may have been muted throughout another host's
-//! tenure, which a restored store has forgotten. That probe does not wait for the removal, and
-//! finds no other host if a busy kernel still has the VIP.
+//! A VIP that has answered ever since the previous process led is not probed. A muted VIP is
+//! removed and probed instead, because another host may have led in the meantime, and a restored
+//! store may have forgotten that host. With `address-lifetime`, the VIP is always removed and
+//! probed. The probe does not wait for the removal, and may miss the other host if a busy kernel
+//! still has the VIP.
 
 use alloc::string::String;
 

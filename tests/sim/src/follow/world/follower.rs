@@ -187,10 +187,7 @@ impl World<'_> {
             event,
             follow::Event::Patroni { .. } | follow::Event::Member { .. }
         );
-        let is_muted = || {
-            host_state.kernel.answers_since(self.now).is_none() && host_state.kernel.is_present()
-        };
-        let first = (desired.target == VipTarget::Kept && is_muted())
+        let first = (desired.target == VipTarget::Kept && host_state.kernel.is_muted(self.now))
             .then(|| machine.step(now, follow::Event::GiveUp));
         let actions = machine.step(now, event);
         let actions = Vec::from_iter(first.into_iter().flatten().chain(actions));

@@ -190,8 +190,7 @@ impl Standby {
     /// Returns whether this host still has the VIP from before it lost its session or restarted. If
     /// so, it need not probe the network for another holder.
     fn has_address(&self, core: &MachineContext) -> bool {
-        let is_kept = self.adopted && !core.params.options.has_long_lifetime;
-        core.sessionless.is_some() || is_kept && core.vip.is_held()
+        core.sessionless.is_some() || self.adopted && core.vip.is_inherited()
     }
 
     /// Returns the next request, with its due time and the reason for that time.

@@ -216,3 +216,22 @@ fn shorter_lock_delay_restored_from_snapshot_causes_no_premature_takeover() {
     ];
     assert_stays_right(&schedule(Etcd, &hosts, &faults));
 }
+
+/// The leader's daemon is killed, and so is its successor's. A restore then gives the lock back to
+/// the first leader's session, while that host's VIP is muted but not yet expired. The bug: its
+/// restarted daemon unmuted the VIP without probing for the successor.
+#[test]
+fn restarted_leader_probes_before_it_unmutes_its_vip() {
+    let hosts = [0, 1, 2].map(|number| HostPlan {
+        direct: Some(ms(2_000)),
+        liveness_ttl: Some(ms(4_000)),
+        ..host(number)
+    });
+    let faults = [
+        (9_000, 12_200, Fault::Restore),
+        (10_000, 12_400, kill(0)),
+        (12_100, 20_000, kill(1)),
+        (12_100, 20_000, kill(2)),
+    ];
+    assert_stays_right(&schedule(Etcd, &hosts, &faults));
+}
