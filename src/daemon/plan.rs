@@ -422,12 +422,16 @@ mod tests {
     #[test]
     fn default_session_settings_serialize_to_same_string_as_in_previous_release() {
         let config = config_with("ip: 10.77.0.100, netmask: 24");
-        let sample = include_str!("../../tests/released/3cdee8f6/live.session");
-        let sample: serde_json::Value = serde_json::from_str(sample).unwrap();
-        assert_eq!(
-            session_settings(&config, &config.groups[0]),
-            sample["terms"]
-        );
+        for sample in [
+            include_str!("../../tests/released/3cdee8f6/live.session"),
+            include_str!("../../tests/released/0.10.0/live.session"),
+        ] {
+            let sample: serde_json::Value = serde_json::from_str(sample).unwrap();
+            assert_eq!(
+                session_settings(&config, &config.groups[0]),
+                sample["terms"]
+            );
+        }
     }
 
     /// The next process adopts a session only if this text is unchanged.

@@ -257,10 +257,14 @@ mod tests {
 
     #[test]
     fn datagrams_of_previous_release_are_read_and_written_byte_for_byte() {
-        let samples = include_str!("../../tests/released/3cdee8f6/follower-datagrams.json");
-        let samples: serde_json::Value = samples.parse().unwrap();
-        for (name, sample) in samples.as_object().unwrap() {
-            assert_released(name, sample);
+        for samples in [
+            include_str!("../../tests/released/3cdee8f6/follower-datagrams.json"),
+            include_str!("../../tests/released/0.10.0/follower-datagrams.json"),
+        ] {
+            let samples: serde_json::Value = samples.parse().unwrap();
+            for (name, sample) in samples.as_object().unwrap() {
+                assert_released(name, sample);
+            }
         }
     }
 

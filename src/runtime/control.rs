@@ -70,13 +70,17 @@ mod tests {
 
     #[test]
     fn socket_of_previous_release_is_found() {
-        let names = include_str!("../../tests/released/3cdee8f6/runtime.txt");
-        let temp_dir = tempfile::tempdir().unwrap();
-        let paths = Vec::from_iter(names.lines().map(|name| temp_dir.path().join(name)));
-        for path in &paths {
-            fs::write(path, "").unwrap();
+        for names in [
+            include_str!("../../tests/released/3cdee8f6/runtime.txt"),
+            include_str!("../../tests/released/0.10.0/runtime.txt"),
+        ] {
+            let temp_dir = tempfile::tempdir().unwrap();
+            let paths = Vec::from_iter(names.lines().map(|name| temp_dir.path().join(name)));
+            for path in &paths {
+                fs::write(path, "").unwrap();
+            }
+            assert_eq!(sockets(&temp_dir.path().to_owned().into()), paths[..1]);
         }
-        assert_eq!(sockets(&temp_dir.path().to_owned().into()), paths[..1]);
     }
 
     #[test]

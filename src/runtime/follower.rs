@@ -91,26 +91,30 @@ mod tests {
 
     #[test]
     fn patroni_state_file_from_an_earlier_release_round_trips() {
-        let sample = include_str!("../../tests/released/3cdee8f6/service_2fpg_2fleader.cluster");
-        // Patch the sample so that it appears to have been written on this machine during the
-        // current boot.
-        let mut sample: Value = sample.parse().unwrap();
-        *sample.get_mut("boot_id").unwrap() = boot_id().unwrap().into();
-        *sample.get_mut("network").unwrap() = network().unwrap().into();
-        let directory = tempfile::tempdir().unwrap();
-        let path = directory.path().join("service_2fpg_2fleader.cluster");
-        fs::write(&path, sample.to_string()).unwrap();
+        for sample in [
+            include_str!("../../tests/released/3cdee8f6/service_2fpg_2fleader.cluster"),
+            include_str!("../../tests/released/0.10.0/service_2fpg_2fleader.cluster"),
+        ] {
+            // Patch the sample so that it appears to have been written on this machine during the
+            // current boot.
+            let mut sample: Value = sample.parse().unwrap();
+            *sample.get_mut("boot_id").unwrap() = boot_id().unwrap().into();
+            *sample.get_mut("network").unwrap() = network().unwrap().into();
+            let directory = tempfile::tempdir().unwrap();
+            let path = directory.path().join("service_2fpg_2fleader.cluster");
+            fs::write(&path, sample.to_string()).unwrap();
 
-        let file = FollowerFile::of(
-            &RuntimeDirectory::of(directory.path().to_str()),
-            "service/pg/leader",
-        );
-        let record = file.read().unwrap();
-        assert!(record.name == "db1" && record.was_holder && !record.is_paused);
-        assert_eq!(record.members[1].addresses, [IpAddr::from([10, 77, 0, 12])]);
-        fs::remove_file(&path).unwrap();
-        file.write(record);
-        let written: Value = fs::read_to_string(path).unwrap().parse().unwrap();
-        assert_eq!(written, sample);
+            let file = FollowerFile::of(
+                &RuntimeDirectory::of(directory.path().to_str()),
+                "service/pg/leader",
+            );
+            let record = file.read().unwrap();
+            assert!(record.name == "db1" && record.was_holder && !record.is_paused);
+            assert_eq!(record.members[1].addresses, [IpAddr::from([10, 77, 0, 12])]);
+            fs::remove_file(&path).unwrap();
+            file.write(record);
+            let written: Value = fs::read_to_string(path).unwrap().parse().unwrap();
+            assert_eq!(written, sample);
+        }
     }
 }

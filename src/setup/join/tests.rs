@@ -19,6 +19,7 @@ use crate::setup::change::Change;
 const SAMPLES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/released/597231f5/setup");
 const SAMPLES_OF_0_7: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/released/6908982d");
 const SAMPLES_OF_0_9: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/released/3cdee8f6");
+const SAMPLES_OF_0_10: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/released/0.10.0");
 
 fn released(machine: &str) -> JoinFile {
     read(format!("{SAMPLES}/{machine}.join").as_ref()).unwrap()
@@ -94,8 +95,8 @@ fn join_file_from_older_release_installs_the_expected_config_files() {
 }
 
 #[test]
-fn join_installs_same_files_as_versions_0_8_and_0_9_did_for_every_kind_of_host() {
-    for release in ["d600da71", "3cdee8f6"] {
+fn join_installs_same_files_as_versions_0_8_to_0_10_did_for_every_kind_of_host() {
+    for release in ["d600da71", "3cdee8f6", "0.10.0"] {
         let samples =
             Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("tests/released/{release}/setup"));
         for file in ["lb1.join", "arb.join", "later/lb3.join"] {
@@ -107,9 +108,18 @@ fn join_installs_same_files_as_versions_0_8_and_0_9_did_for_every_kind_of_host()
     }
 }
 
+#[test]
+fn join_installs_same_files_as_version_0_10_did_for_several_groups() {
+    let samples = Path::new(SAMPLES_OF_0_10).join("setup/groups");
+    let join: JoinFile = read(&samples.join("lb1.join")).unwrap();
+    let root = tempfile::tempdir().unwrap();
+    write_below(root.path(), &join, &join.machine.groups).unwrap();
+    assert_installed(root.path(), &samples.join("lb1"));
+}
+
 #[tokio::test]
-async fn join_records_removed_vips_in_etcd_exactly_as_versions_0_7_and_0_9_did() {
-    for samples in [SAMPLES_OF_0_7, SAMPLES_OF_0_9] {
+async fn join_records_removed_vips_in_etcd_exactly_as_earlier_releases_did() {
+    for samples in [SAMPLES_OF_0_7, SAMPLES_OF_0_9, SAMPLES_OF_0_10] {
         assert_same_tombstones(Path::new(samples)).await;
     }
 }

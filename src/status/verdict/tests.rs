@@ -420,7 +420,7 @@ fn reason_codes_of_version_0_5_are_unchanged() {
 }
 
 #[test]
-fn reason_codes_of_versions_0_7_to_0_9_are_unchanged() {
+fn reason_codes_of_versions_0_7_to_0_10_are_unchanged() {
     for (name, kind_index, kind) in [
         ("6908982d/status-marks", "reasons/1", Kind::Removed),
         ("6908982d/status-marks", "reasons/2", Kind::NewAddress),
@@ -454,12 +454,65 @@ fn reason_codes_of_versions_0_7_to_0_9_are_unchanged() {
             "reasons/0",
             Kind::StoreSilent,
         ),
+        ("0.10.0/command-notes", "reasons/0", Kind::EditedFile),
+        (
+            "0.10.0/status-no-vip-manager",
+            "reasons/0",
+            Kind::NoVipManager,
+        ),
+        (
+            "0.10.0/status-unsupported-version",
+            "reasons/0",
+            Kind::UnsupportedVersion,
+        ),
+        ("0.10.0/status-store-notice", "reasons/0", Kind::StoreSilent),
+        ("0.10.0/status-dead-link", "reasons/0", Kind::DeadLink),
+        ("0.10.0/status-pause", "reasons/0", Kind::Paused),
     ] {
         let root = env!("CARGO_MANIFEST_DIR");
         let path = format!("{root}/tests/released/{name}.json");
         let sample: Value = std::fs::read_to_string(path).unwrap().parse().unwrap();
         let code = sample.pointer(&format!("/groups/0/verdict/{kind_index}/code"));
         assert_eq!(code.unwrap(), kind.code());
+    }
+}
+
+#[test]
+fn code_for_differing_shared_files_is_unchanged() {
+    let sample = include_str!("../../../tests/released/0.10.0/command-groups.json");
+    let sample: Value = sample.parse().unwrap();
+    let note = &sample["groups"][1]["verdict"]["notes"][0];
+    assert_eq!(note["code"], Kind::OtherFile.code());
+}
+
+/// If a digest changed, hosts of different versions would report that their files differ.
+#[test]
+fn digests_of_shared_file_equal_those_of_version_0_10() {
+    let samples = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/released/0.10.0");
+    let arguments = ["vip-elector", "--config=/etc/vip-elector/api.yml"];
+    let config = crate::config::load(
+        &crate::cli::parse(arguments.map(Into::into)).unwrap().flags,
+        &crate::config::Sources {
+            environment: &|_| None,
+            read: &|path| std::fs::read(format!("{samples}/setup/groups/lb1{}", path.display())),
+            list: &|_| Ok(Vec::new()),
+            interface_exists: &|_| true,
+            networks: &[],
+            host_name: "lb1",
+        },
+    );
+    let groups = config.unwrap().groups;
+    assert_eq!(groups.len(), 2);
+
+    let keys = std::fs::read(format!("{samples}/etcd-groups.json")).unwrap();
+    let keys: Vec<Value> = serde_json::from_slice(&keys).unwrap();
+    for (group, part) in groups.iter().zip(["file", "entry"]) {
+        let name = format!("{}/reports/lb1", group.name());
+        let key = keys.iter().find(|key| key["key"] == name).unwrap();
+        let then: Value = key["value"].as_str().unwrap().parse().unwrap();
+        let now = json!(super::drift::Settings::of(group));
+        assert!(now[part].is_object(), "{name}");
+        assert_eq!(now[part], then["settings"][part], "{name}");
     }
 }
 

@@ -255,6 +255,7 @@ mod tests {
             include_str!("../../../tests/released/597231f5/etcd.json"),
             include_str!("../../../tests/released/d600da71/etcd.json"),
             include_str!("../../../tests/released/3cdee8f6/etcd.json"),
+            include_str!("../../../tests/released/0.10.0/etcd.json"),
         ] {
             let keys: Vec<Value> = serde_json::from_str(sample).unwrap();
             for host in ["web1", "web3", "web6"] {
@@ -270,12 +271,16 @@ mod tests {
     }
 
     #[test]
-    fn reason_codes_written_by_version_0_9_round_trip() {
-        let sample = include_str!("../../../tests/released/3cdee8f6/etcd-codes.json");
-        let keys: Vec<Value> = serde_json::from_str(sample).unwrap();
-        let text = keys[0]["value"].as_str().unwrap();
-        let record: Record = serde_json::from_str(text).unwrap();
-        assert_eq!(record.not_leading_codes, ["foreign-address"]);
-        assert_eq!(serde_json::to_string(&record).unwrap(), text);
+    fn reason_codes_written_by_earlier_releases_round_trip() {
+        for sample in [
+            include_str!("../../../tests/released/3cdee8f6/etcd-codes.json"),
+            include_str!("../../../tests/released/0.10.0/etcd-codes.json"),
+        ] {
+            let keys: Vec<Value> = serde_json::from_str(sample).unwrap();
+            let text = keys[0]["value"].as_str().unwrap();
+            let record: Record = serde_json::from_str(text).unwrap();
+            assert_eq!(record.not_leading_codes, ["foreign-address"]);
+            assert_eq!(serde_json::to_string(&record).unwrap(), text);
+        }
     }
 }

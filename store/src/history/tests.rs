@@ -354,6 +354,8 @@ fn history_from_released_versions_round_trips() {
     let etcd_0_8 = include_str!("../../../tests/released/d600da71/etcd.json");
     let consul_0_9 = include_str!("../../../tests/released/3cdee8f6/consul.json");
     let etcd_0_9 = include_str!("../../../tests/released/3cdee8f6/etcd.json");
+    let consul_0_10 = include_str!("../../../tests/released/0.10.0/consul.json");
+    let etcd_0_10 = include_str!("../../../tests/released/0.10.0/etcd.json");
     for (sample, list, name, value) in [
         (consul, "/below", "Key", "Value"),
         (etcd, "", "key", "value"),
@@ -361,6 +363,8 @@ fn history_from_released_versions_round_trips() {
         (etcd_0_8, "", "key", "value"),
         (consul_0_9, "/below", "Key", "Value"),
         (etcd_0_9, "", "key", "value"),
+        (consul_0_10, "/below", "Key", "Value"),
+        (etcd_0_10, "", "key", "value"),
     ] {
         let sample: serde_json::Value = sample.parse().unwrap();
         let mut entries = sample.pointer(list).unwrap().as_array().unwrap().iter();
@@ -378,6 +382,18 @@ fn history_from_released_versions_round_trips() {
         assert_eq!(history.moves[0].why(), "first leader on record");
         assert_eq!(history.to_bytes(1), content);
     }
+}
+
+#[test]
+fn history_with_pauses_from_version_0_10_round_trips() {
+    let sample = include_str!("../../../tests/released/0.10.0/etcd-pause.json");
+    let keys: Vec<serde_json::Value> = serde_json::from_str(sample).unwrap();
+    let name = key("service/db/leader");
+    let entry = keys.iter().find(|entry| entry["key"] == name).unwrap();
+    let content = entry["value"].as_str().unwrap().as_bytes();
+    let history = History::parse(content).unwrap();
+    assert_eq!((history.moves.len(), history.pauses.len()), (2, 3));
+    assert_eq!(history.to_bytes(1), content);
 }
 
 #[test]

@@ -5,7 +5,7 @@ use serde_json::Value;
 use vip_elector::config::Config;
 
 use super::release::{
-    EARLY_V0_6, EARLY_V0_7, Release, V0_1, V0_2, V0_3, V0_4, V0_5, V0_7, V0_8, V0_9,
+    EARLY_V0_6, EARLY_V0_7, Release, V0_1, V0_2, V0_3, V0_4, V0_5, V0_7, V0_8, V0_9, V0_10,
 };
 use crate::config::Host;
 
@@ -41,6 +41,20 @@ fn options_of_earlier_releases_keep_their_values() {
                 [""; 0],
                 "{release:?} {name}: {now:#?}"
             );
+        }
+    }
+}
+
+/// All groups have the same options, so this test also compares the order of the lines.
+#[test]
+fn entries_under_groups_keep_their_own_and_inherited_values() {
+    for release in Release::all_with("groups.yml") {
+        let config = Host::with_file(release.text("groups.yml")).good();
+        assert_eq!(config.groups.len(), 3);
+        let described = config.describe();
+        let mut now = described.lines().map(without_origin);
+        for line in release.text("groups.txt").lines() {
+            assert!(now.any(|now| now == line), "{line} in {described}");
         }
     }
 }
@@ -128,6 +142,9 @@ fn files_installed_by_join_keep_their_meaning() {
         (V0_9, "setup/lb1", "setup/lb1.join", "vip", 2, &[reclaims, "priority: 150"]),
         (V0_9, "setup/arb", "setup/arb.join", "vip", 2, &[witness]),
         (V0_9, "setup/lb3", "setup/later/lb3.join", "vip", 2, &["peer-listen: 10.77.0.14:8547"]),
+        (V0_10, "setup/lb1", "setup/lb1.join", "vip", 2, &[reclaims, "priority: 150"]),
+        (V0_10, "setup/arb", "setup/arb.join", "vip", 2, &[witness]),
+        (V0_10, "setup/lb3", "setup/later/lb3.join", "vip", 2, &["peer-listen: 10.77.0.14:8547"]),
     ];
     for &(release, root, join, name, vips, settings) in samples {
         let config = load_installed(release, root, join, name);
@@ -151,6 +168,26 @@ fn files_installed_by_join_keep_their_meaning() {
 }
 
 #[test]
+fn entry_installed_by_join_keeps_its_key_vip_and_local_priority() {
+    let config = load_installed(V0_10, "setup/groups/lb1", "setup/groups/lb1.join", "api");
+    let described = config.describe();
+    let lines = described.lines().map(|line| without_origin(line).trim());
+    let names = ["trigger-key:", "ip:", "priority:"];
+    let lines = lines.filter(|line| names.iter().any(|name| line.starts_with(name)));
+    assert_eq!(
+        Vec::from_iter(lines),
+        [
+            "trigger-key: vip/api",
+            "ip: 10.77.0.100",
+            "priority: 150",
+            "trigger-key: vip/web",
+            "ip: 10.77.0.101",
+            "priority: 120",
+        ]
+    );
+}
+
+#[test]
 fn shared_file_of_init_is_installed_unchanged() {
     for (release, machine) in [
         (V0_7, "b"),
@@ -159,8 +196,12 @@ fn shared_file_of_init_is_installed_unchanged() {
         (V0_8, "arb"),
         (V0_9, "lb1"),
         (V0_9, "arb"),
+        (V0_10, "lb1"),
+        (V0_10, "arb"),
     ] {
         let installed = release.text(&format!("setup/{machine}/etc/vip-elector/vip.yml"));
         assert_eq!(installed, release.text("setup/addresses/vip.yml"));
     }
+    let installed = V0_10.text("setup/groups/lb1/etc/vip-elector/api.yml");
+    assert_eq!(installed, V0_10.text("setup/groups/addresses/api.yml"));
 }

@@ -1,4 +1,4 @@
-//! Tests that the datagrams between electors of 0.9 are read and written unchanged.
+//! Tests that the datagrams between electors of 0.9 and 0.10 are read and written unchanged.
 //!
 //! Next to its bytes, each sample lists the values in them that differ from run to run.
 
@@ -20,7 +20,7 @@ fn every_datagram_kind_matches_previous_release_byte_for_byte() {
     for release in FULL_SETS {
         let samples = release.json("datagrams.json");
         let samples = samples.as_object().unwrap();
-        assert_eq!(samples.len(), 11);
+        assert_eq!(samples.len(), if release == V0_9 { 11 } else { 13 });
         for (kind, sample) in samples {
             assert_kind(kind, sample);
         }
@@ -30,9 +30,11 @@ fn every_datagram_kind_matches_previous_release_byte_for_byte() {
 /// Both datagrams have the same kind, so receivers tell them apart by the sender.
 #[test]
 fn store_notice_is_probe_report_from_leader_itself() {
-    let samples = V0_9.json("datagrams.json");
-    let is_from_leader = |kind: &str| samples[kind]["from"] == samples[kind]["leader"];
-    assert_eq!(["store-notice", "asked"].map(is_from_leader), [true, false]);
+    for release in FULL_SETS {
+        let samples = release.json("datagrams.json");
+        let is_from_leader = |kind: &str| samples[kind]["from"] == samples[kind]["leader"];
+        assert_eq!(["store-notice", "asked"].map(is_from_leader), [true, false]);
+    }
 }
 
 fn assert_kind(kind: &str, sample: &Value) {
@@ -58,7 +60,7 @@ fn assert_kind(kind: &str, sample: &Value) {
             heartbeat_timeout: time(),
             vouch_request: number("number"),
         }),
-        "question" => assert_message(Message::LeaderQuery),
+        "question" | "question-of-leader" => assert_message(Message::LeaderQuery),
         "heard" => assert_message(Message::LeaderHeard {
             query: number("number"),
             ago: time(),
@@ -69,6 +71,7 @@ fn assert_kind(kind: &str, sample: &Value) {
             group,
             silence: time(),
         }),
+        "vip-lost" => assert_message(Message::VipLost { group }),
         "vouch" => assert_vouch(sample, number("number")),
         "list" => assert_list(sample, session("from"), number("sequence")),
         "inquiry" => {

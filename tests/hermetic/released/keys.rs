@@ -6,9 +6,10 @@ use vip_core::election::candidate::{QUORUM_ENDS, is_demoted};
 use vip_core::election::lock::{FORCED, LockState};
 use vip_core::election::voters::Voters;
 use vip_store::admin::{Admin, Attribution};
+use vip_store::entries::pause::PauseNote;
 
 use super::consul::Consul;
-use super::release::{Release, V0_1, V0_2, V0_3, V0_5, V0_9};
+use super::release::{FULL_SETS, Release, V0_1, V0_2, V0_3, V0_5, V0_9, V0_10};
 use super::stores::Keys;
 use super::{KEY, TIMEOUT};
 
@@ -171,7 +172,7 @@ fn switchover_request_of_earlier_release_is_parsed() {
 /// The key `switchover-by` stays in the store after the leader has deleted the request.
 #[test]
 fn switchover_requester_is_parsed_and_is_not_mistaken_for_request() {
-    for keys in Keys::of_release(V0_9) {
+    for keys in FULL_SETS.into_iter().flat_map(Keys::of_release) {
         let text = keys.text(&format!("{KEY}/switchover-by"));
         let requester: Attribution = serde_json::from_str(&text).unwrap();
         assert_eq!(requester.by, "root@vm");
@@ -181,14 +182,40 @@ fn switchover_requester_is_parsed_and_is_not_mistaken_for_request() {
 
 #[tokio::test]
 async fn reason_codes_in_consul_service_are_parsed() {
-    let consul = Consul::start(&V0_9.text("consul-codes.json"));
-    let mut daemons = Admin::list_daemons(&consul.client, TIMEOUT).await.unwrap();
-    let reason = daemons.remove(0).not_leading.unwrap();
-    assert_eq!(reason.codes, ["foreign-address"]);
+    for release in FULL_SETS {
+        let consul = Consul::start(&release.text("consul-codes.json"));
+        let mut daemons = Admin::list_daemons(&consul.client, TIMEOUT).await.unwrap();
+        let reason = daemons.remove(0).not_leading.unwrap();
+        assert_eq!(reason.codes, ["foreign-address"]);
+    }
 }
 
 #[test]
 fn quorum_warning_of_stopping_etcd_member_is_read() {
     let request = Keys::load(V0_5, "etcd-warning.json").group().request;
     assert_eq!(request.unwrap().to.as_deref(), Some(QUORUM_ENDS));
+}
+
+#[test]
+fn pause_is_parsed_with_its_note_and_leader() {
+    for file in ["consul-pause.json", "etcd-pause.json"] {
+        let pause = Keys::load(V0_10, file).group().pause.current.unwrap();
+        let note = PauseNote::of(&pause);
+        assert_eq!(
+            (&*note.by, note.reason.as_deref()),
+            ("root@vm", Some("upgrade"))
+        );
+        assert!(note.until_unix.is_some(), "{file}");
+        let leader = pause.leader.unwrap();
+        assert_eq!((&*leader.value, leader.is_drained), ("web1", false));
+    }
+}
+
+#[test]
+fn only_hosts_of_version_0_9_ignore_pause() {
+    for (release, hosts) in [(V0_9, 7), (V0_10, 0)] {
+        for keys in Keys::of_release(release) {
+            assert_eq!(keys.group().pause.ignored_by.len(), hosts, "{release:?}");
+        }
+    }
 }

@@ -6,7 +6,7 @@ use vip_core::election::machine::removed::is_removed;
 
 use super::KEY;
 use super::consul::Consul;
-use super::release::{EARLY_V0_7, V0_7, V0_8, V0_9};
+use super::release::{EARLY_V0_7, FULL_SETS, V0_7, V0_8};
 use super::stores::Keys;
 
 /// Returns whether the group has held `10.77.0.{last}` (`None` if the key is missing), and whether
@@ -32,13 +32,15 @@ fn active_and_retired_vip_records_of_earlier_release_are_parsed() {
 }
 
 #[test]
-fn vip_records_of_version_0_9_are_parsed_with_and_without_shared_file() {
-    let site = Keys::load(V0_9, "etcd-site.json");
-    assert_eq!(marks(&site, 100), (Some(true), false));
-    assert_eq!(marks(&site, 101), (Some(true), false));
-    for keys in Keys::of_release(V0_9) {
-        assert_eq!(marks(&keys, 100), (Some(true), false));
-        assert_eq!(marks(&keys, 101), (None, true));
+fn vip_records_are_parsed_with_and_without_shared_file() {
+    for release in FULL_SETS {
+        let site = Keys::load(release, "etcd-site.json");
+        assert_eq!(marks(&site, 100), (Some(true), false));
+        assert_eq!(marks(&site, 101), (Some(true), false));
+        for keys in Keys::of_release(release) {
+            assert_eq!(marks(&keys, 100), (Some(true), false));
+            assert_eq!(marks(&keys, 101), (None, true));
+        }
     }
 }
 

@@ -1,4 +1,4 @@
-//! Tests that JSON output, metrics and hook variables keep every field of 0.9.
+//! Tests that JSON output, metrics and hook variables keep every field of 0.9 and 0.10.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -15,7 +15,7 @@ use vip_elector::status::verdict::{State, Verdict};
 use vip_elector::status::{GroupReport, Report, Role};
 
 use super::consul::Consul;
-use super::release::{FULL_SETS, Release, V0_5, V0_7, V0_9};
+use super::release::{FULL_SETS, Release, V0_5, V0_7, V0_9, V0_10};
 use super::{KEY, TIMEOUT, assert_has, assert_read_whole, assert_shaped};
 use crate::status::{NOW, leader, respond_to, view};
 
@@ -58,6 +58,9 @@ fn verdict_and_daemon_report_of_status_command_keep_all_fields() {
         (V0_7, "mistakes", State::AtRisk),
         (V0_9, "notes", State::AtRisk),
         (V0_9, "site", State::Ready),
+        (V0_10, "notes", State::AtRisk),
+        (V0_10, "site", State::Ready),
+        (V0_10, "groups", State::Ready),
     ] {
         let group = &release.json(&format!("command-{name}.json"))["groups"][0];
         assert_read_whole::<GroupReport>(&group["daemon"]);
@@ -99,6 +102,11 @@ fn assert_status_keeps_fields(release: Release) {
         for part in ["verdict", "host-report"] {
             then["groups"][0][part].as_object_mut().unwrap().clear();
         }
+        // `why-codes` is omitted if it is empty, as it is for the leader in `now`.
+        then["groups"][0]
+            .as_object_mut()
+            .unwrap()
+            .remove("why-codes");
         assert_shaped(&now, &then, name);
     }
 }
@@ -112,17 +120,52 @@ fn status_endpoint_keeps_fields_of_removed_and_new_vips() {
 
 #[test]
 fn status_endpoint_keeps_reason_codes() {
-    let report: Report = assert_read_whole(&V0_9.json("status-codes.json"));
-    assert_eq!(report.groups[0].why_codes, ["foreign-address"]);
+    for release in FULL_SETS {
+        for (name, codes) in [
+            ("codes", &["foreign-address"][..]),
+            ("code-drained", &["drained"]),
+            ("code-hold-down", &["hold-down"]),
+            ("code-keepalived", &["foreign-address", "keepalived"]),
+            ("code-no-host-answers", &["no-host-answers"]),
+            ("code-prepared", &["prepared"]),
+        ] {
+            let report: Report = assert_read_whole(&release.json(&format!("status-{name}.json")));
+            assert_eq!(report.groups[0].why_codes, codes, "{release:?}");
+        }
+    }
+}
+
+#[test]
+fn status_endpoint_keeps_fields_of_pause_and_dead_link() {
+    for (file, pointer, expected) in [
+        ("status-pause.json", "/pause/reason", "upgrade"),
+        ("status-dead-link.json", "/host-report/dead-link", "eth0"),
+    ] {
+        let report: Report = assert_read_whole(&V0_10.json(file));
+        let group = serde_json::to_value(&report.groups[0]).unwrap();
+        assert_eq!(group.pointer(pointer).unwrap(), expected);
+    }
+}
+
+#[test]
+fn status_and_history_commands_print_same_json_for_same_pause() {
+    let consul = Consul::start(&V0_10.text("consul-pause.json"));
+    let [status, history]: [Value; 2] =
+        ["status --json", "history --json"].map(|command| consul.run(command).parse().unwrap());
+    let then = V0_10.json("command-pause.json");
+    assert_has(&status["groups"][0]["pause"], &then["groups"][0]["pause"]);
+    assert_has(&history, &V0_10.json("history-pause.json"));
 }
 
 #[test]
 fn status_endpoint_keeps_verdict_on_leader_that_cannot_reach_store() {
-    let sample = V0_9.json("status-store-notice.json");
-    let report: Report = assert_read_whole(&sample);
-    assert_eq!(report.groups[0].role, Role::Standby);
-    let verdict: Verdict = assert_read_whole(&sample["groups"][0]["verdict"]);
-    assert_eq!(verdict.state, State::AtRisk);
+    for release in FULL_SETS {
+        let sample = release.json("status-store-notice.json");
+        let report: Report = assert_read_whole(&sample);
+        assert_eq!(report.groups[0].role, Role::Standby);
+        let verdict: Verdict = assert_read_whole(&sample["groups"][0]["verdict"]);
+        assert_eq!(verdict.state, State::AtRisk);
+    }
 }
 
 /// The trigger keys of the two daemons in the samples `*-several.json`.
@@ -130,22 +173,24 @@ const SEVERAL: [&str; 2] = [KEY, "service/mail/leader"];
 
 #[test]
 fn status_and_history_of_several_daemons_have_same_shape_as_for_one() {
-    for (command, file) in [
-        ("status --json", "command-several.json"),
-        ("history --json", "history-several.json"),
-    ] {
-        let (now, mut then) = (json_output(V0_9, command), V0_9.json(file));
-        let groups = then["groups"].as_array_mut().unwrap();
-        assert_eq!(groups.len(), SEVERAL.len(), "{file}");
-        for (group, key) in groups.iter_mut().zip(SEVERAL) {
-            assert_eq!(group["group"], key, "{file}");
-            // The mock has neither a daemon nor Consul's servers, on which these fields depend.
-            let fields = group.as_object_mut().unwrap();
-            if let Some(daemon) = fields.remove("daemon") {
-                assert_eq!(assert_read_whole::<GroupReport>(&daemon).group, key);
-                assert_read_whole::<Verdict>(&fields.remove("verdict").unwrap());
+    for release in FULL_SETS {
+        for (command, file) in [
+            ("status --json", "command-several.json"),
+            ("history --json", "history-several.json"),
+        ] {
+            let (now, mut then) = (json_output(release, command), release.json(file));
+            let groups = then["groups"].as_array_mut().unwrap();
+            assert_eq!(groups.len(), SEVERAL.len(), "{file}");
+            for (group, key) in groups.iter_mut().zip(SEVERAL) {
+                assert_eq!(group["group"], key, "{file}");
+                // The mock has neither a daemon nor Consul's servers, on which these fields depend.
+                let fields = group.as_object_mut().unwrap();
+                if let Some(daemon) = fields.remove("daemon") {
+                    assert_eq!(assert_read_whole::<GroupReport>(&daemon).group, key);
+                    assert_read_whole::<Verdict>(&fields.remove("verdict").unwrap());
+                }
+                assert_shaped(&now["groups"][0], group, file);
             }
-            assert_shaped(&now["groups"][0], group, file);
         }
     }
 }
@@ -159,12 +204,14 @@ fn doctor_report_of_several_daemons_keeps_all_fields() {
         ..Default::default()
     };
     let now: Value = report.json().unwrap().parse().unwrap();
-    let then = V0_9.json("doctor-several.json");
-    assert_shaped(&now, &then, "doctor");
+    for release in FULL_SETS {
+        let then = release.json("doctor-several.json");
+        assert_shaped(&now, &then, "doctor");
 
-    let findings = then["findings"].as_array().unwrap().iter();
-    let groups = BTreeSet::from_iter(findings.filter_map(|finding| finding["group"].as_str()));
-    assert_eq!(groups, SEVERAL.into());
+        let findings = then["findings"].as_array().unwrap().iter();
+        let groups = BTreeSet::from_iter(findings.filter_map(|finding| finding["group"].as_str()));
+        assert_eq!(groups, SEVERAL.into());
+    }
 }
 
 #[test]
@@ -214,6 +261,18 @@ async fn hooks_get_same_variables() {
     }
 }
 
+/// `before-leader` and `before-standby` can only be run by an election. One function builds the
+/// variables of all hooks, so this test runs the `on-*` hook with the same role.
+#[tokio::test]
+async fn before_hooks_get_same_variables_as_other_hooks() {
+    for (role, file) in [
+        (HookKind::Leader, "hook-before-leader.txt"),
+        (HookKind::Standby, "hook-before-standby.txt"),
+    ] {
+        assert_hook_gets(role, &V0_10.text(file)).await;
+    }
+}
+
 /// Runs the hook for `role`, and asserts that its environment has every line of `sample`.
 async fn assert_hook_gets(role: HookKind, sample: &str) {
     let variable = |prefix| sample.lines().find_map(|line| line.strip_prefix(prefix));
@@ -238,7 +297,7 @@ async fn assert_hook_gets(role: HookKind, sample: &str) {
         role,
         reason: reason.to_owned(),
         term,
-        leader: Some("web1".to_owned()),
+        leader: variable("VIP_ELECTOR_LEADER=").map(str::to_owned),
     };
     // Dropping the sender makes this the last state, so the task ends after the hook.
     let (_, state) = watch::channel(Some(state));

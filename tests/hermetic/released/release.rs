@@ -22,18 +22,19 @@ pub(super) const EARLY_V0_7: Release = Release("0.7.0");
 pub(super) const V0_7: Release = Release("6908982d");
 pub(super) const V0_8: Release = Release("d600da71");
 pub(super) const V0_9: Release = Release("3cdee8f6");
+pub(super) const V0_10: Release = Release("0.10.0");
 
 /// The release from which a rolling upgrade is supported.
 const PREVIOUS: Release = V0_9;
 
 /// The releases that have a full set of samples, including datagrams, runtime files and output.
-pub(super) const FULL_SETS: [Release; 1] = [PREVIOUS];
+pub(super) const FULL_SETS: [Release; 2] = [PREVIOUS, V0_10];
 
 impl Release {
     /// Returns the releases that have a file called `name`, oldest first. Panics if none has.
     pub(super) fn all_with(name: &str) -> Vec<Self> {
         let mut releases = vec![
-            V0_1, V0_2, V0_3, V0_4, V0_5, EARLY_V0_6, V0_6, EARLY_V0_7, V0_7, V0_8, V0_9,
+            V0_1, V0_2, V0_3, V0_4, V0_5, EARLY_V0_6, V0_6, EARLY_V0_7, V0_7, V0_8, V0_9, V0_10,
         ];
         releases.retain(|release| release.path(name).exists());
         assert!(!releases.is_empty(), "no release has {name}");

@@ -4,13 +4,14 @@ use serde_json::{Value, json};
 use vip_elector::status::verdict::HostReport;
 
 use super::assert_read_whole;
-use super::release::{EARLY_V0_7, V0_4, V0_5, V0_6, V0_7, V0_8, V0_9};
+use super::release::{EARLY_V0_7, V0_4, V0_5, V0_6, V0_7, V0_8, V0_9, V0_10};
 use super::stores::Keys;
 
 /// Each row has a sample, its number of reports, and a field that shows what the sample is for.
 #[test]
 fn reports_of_every_release_keep_all_fields() {
     let failing = json!("health-command 'false' exited with status 1");
+    let exited = json!("health-command exited with status 1");
     let duplicate = json!([["10.77.0.101", [2, 0, 0, 0, 1, 1]]]);
     #[rustfmt::skip]
     let samples = [
@@ -28,10 +29,19 @@ fn reports_of_every_release_keep_all_fields() {
         (V0_8, "etcd.json", 6, "/web7/failing", failing),
         (V0_8, "etcd-site.json", 4, "/lb1/links/lb2", json!("open")),
         (V0_8, "consul-notes.json", 2, "/web2/notes/0/code", json!("unread-file")),
-        (V0_9, "consul.json", 6, "/web7/failing", json!("health-command exited with status 1")),
+        (V0_9, "consul.json", 6, "/web7/failing", exited.clone()),
         (V0_9, "etcd.json", 6, "/web1/waits-for-new-addresses", json!(true)),
         (V0_9, "etcd-site.json", 4, "/lb1/links/lb2", json!("open")),
         (V0_9, "consul-notes.json", 2, "/web2/notes/0/code", json!("unread-file")),
+        (V0_10, "consul.json", 7, "/web6/not-leading/why", exited.clone()),
+        (V0_10, "etcd.json", 7, "/web7/failing", exited),
+        (V0_10, "etcd-site.json", 4, "/lb1/settings/reclaims", json!(true)),
+        (V0_10, "etcd-groups.json", 3, "/lb1/settings/file/groups", json!(1_264_474_102)),
+        (V0_10, "consul-notes.json", 2, "/web2/notes/0/code", json!("unread-file")),
+        (V0_10, "consul-pause.json", 2, "/web1/settings/respects-pause", json!(true)),
+        (V0_10, "etcd-pause.json", 2, "/web1/hooks/timeouts-ms/before-standby", json!(10_000)),
+        (V0_10, "consul-hooks.json", 2, "/web2/hooks/cannot-take-over", json!(true)),
+        (V0_10, "consul-no-vip-manager.json", 1, "/web2/companion/vip", json!("10.77.0.102")),
     ];
     for (release, file, count, pointer, expected) in samples {
         let keys = Keys::load(release, file);

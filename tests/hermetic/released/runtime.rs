@@ -1,4 +1,4 @@
-//! Tests that a restarted daemon takes over the runtime directory of 0.9.
+//! Tests that a restarted daemon takes over the runtime directory of 0.9 and 0.10.
 
 use std::fs;
 use std::path::{Path, PathBuf};

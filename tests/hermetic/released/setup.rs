@@ -10,10 +10,20 @@ use openssl::x509::extension::SubjectKeyIdentifier;
 use openssl::x509::{X509, X509VerifyResult};
 use serde_json::Value;
 
-use super::assert_has;
-use super::release::{FULL_SETS, Release, V0_4, V0_5, V0_7, V0_8, V0_9};
+use super::release::{FULL_SETS, Release, V0_4, V0_5, V0_7, V0_8, V0_9, V0_10};
+use super::{assert_has, assert_shaped};
 use crate::init::run;
 
+/// The fields of `site.json` that differ for each new site.
+const RANDOM_IN_SITE: &[&str] = &["/token", "/ca", "/host_changes/lb3"];
+/// The fields of a `.join` file that differ for each new site.
+const RANDOM_IN_JOIN: &[&str] = &[
+    "/site/token",
+    "/site/ca",
+    "/site/host_changes/lb3",
+    "/certificate",
+    "/key",
+];
 /// The fields of a `.join` file that `init --update` generates again.
 const RENEWED: [&str; 3] = ["/site/ca", "/certificate", "/key"];
 
@@ -27,14 +37,7 @@ fn init_writes_same_files_as_previous_release() {
 fn assert_init_writes_same_files(release: Release) {
     let directory = tempfile::tempdir().unwrap();
     let directory = directory.path();
-    let source = "keepalived.conf";
-    fs::copy(
-        release.path(&format!("setup/{source}")),
-        directory.join(source),
-    )
-    .unwrap();
-    let machines = "--host lb1=10.77.0.11 --host lb2=10.77.0.12 --witness arb=10.77.0.13";
-    run(directory, &format!("init --from {source} {machines}")).unwrap();
+    import(&release.path("setup/keepalived.conf"), directory);
     run(
         directory,
         "init --update ca --add-host lb3=10.77.0.14 --output later",
@@ -42,21 +45,51 @@ fn assert_init_writes_same_files(release: Release) {
     .unwrap();
 
     PKey::private_key_from_pem(&fs::read(directory.join("ca/ca-key.pem")).unwrap()).unwrap();
-    let of_site = &["/token", "/ca"][..];
-    let of_join = &["/site/token", "/site/ca", "/certificate", "/key"][..];
     for (name, random) in [
-        ("ca/site.json", of_site),
-        ("lb1.join", of_join),
-        ("arb.join", of_join),
-        ("later/ca/site.json", of_site),
-        ("later/lb3.join", of_join),
+        ("ca/site.json", RANDOM_IN_SITE),
+        ("lb1.join", RANDOM_IN_JOIN),
+        ("arb.join", RANDOM_IN_JOIN),
+        ("later/ca/site.json", RANDOM_IN_SITE),
+        ("later/lb3.join", RANDOM_IN_JOIN),
     ] {
         let then = release.json(&format!("setup/{name}"));
         assert_same(&json(&directory.join(name)), then, random);
     }
 
-    let now = fs::read_to_string(directory.join("addresses/vip.yml")).unwrap();
     let then = release.text("setup/addresses/vip.yml");
+    assert_has_settings(&directory.join("addresses/vip.yml"), &then);
+}
+
+#[test]
+fn init_writes_same_files_for_several_groups() {
+    let directory = tempfile::tempdir().unwrap();
+    let directory = directory.path();
+    import(&V0_10.path("setup/groups/keepalived.conf"), directory);
+    for (name, random) in [
+        ("ca/site.json", RANDOM_IN_SITE),
+        ("lb1.join", RANDOM_IN_JOIN),
+    ] {
+        let then = V0_10.json(&format!("setup/groups/{name}"));
+        assert_same(&json(&directory.join(name)), then, random);
+    }
+    let then = V0_10.text("setup/groups/addresses/api.yml");
+    assert_has_settings(&directory.join("addresses/api.yml"), &then);
+}
+
+/// Runs the samples' first `init` in `directory`, with a copy of the keepalived config `source`.
+fn import(source: &Path, directory: &Path) {
+    fs::copy(source, directory.join("keepalived.conf")).unwrap();
+    let machines = "--host lb1=10.77.0.11 --host lb2=10.77.0.12 --witness arb=10.77.0.13";
+    run(
+        directory,
+        &format!("init --from keepalived.conf {machines}"),
+    )
+    .unwrap();
+}
+
+/// Asserts that the config file at `path` has every line of `then`, except its comments.
+fn assert_has_settings(path: &Path, then: &str) {
+    let now = fs::read_to_string(path).unwrap();
     for line in then.lines().filter(|line| !line.trim().starts_with('#')) {
         assert!(now.lines().any(|now| now == line), "{line}");
     }
@@ -73,6 +106,9 @@ fn update_keeps_site_and_ca_of_every_release() {
         (V0_8, "later/ca", "", &["later/lb3.join"]),
         (V0_9, "ca", "", &["lb1.join", "arb.join"]),
         (V0_9, "later/ca", "", &["later/lb3.join"]),
+        (V0_10, "ca", "", &["lb1.join", "arb.join"]),
+        (V0_10, "later/ca", "", &["later/lb3.join"]),
+        (V0_10, "groups/ca", "", &["groups/lb1.join"]),
     ] {
         let directory = tempfile::tempdir().unwrap();
         let ca = copy_ca(release, site, directory.path());
@@ -80,7 +116,7 @@ fn update_keeps_site_and_ca_of_every_release() {
         run(directory.path(), command.trim_end()).unwrap();
 
         for name in files {
-            let now = json(&directory.path().join(name.trim_start_matches("later/")));
+            let now = json(&directory.path().join(Path::new(name).file_name().unwrap()));
             let mut then = release.json(&format!("setup/{name}"));
             // The renewed CA accepts the old certificate, and the old CA the new one.
             let renewed = certificate(&now["site"]["ca"]);
@@ -104,9 +140,11 @@ fn assert_issued(ca: &X509, certificate: &X509) {
 /// Copies the CA's key and the `site.json` in the sample directory `site`, and returns the CA's
 /// original certificate.
 fn copy_ca(release: Release, site: &str, directory: &Path) -> X509 {
+    // `init --update` keeps the key, so the samples below `later/` omit it.
+    let original = site.trim_start_matches("later/");
     let (mut site, key) = (
         release.json(&format!("setup/{site}/site.json")),
-        release.text("setup/ca/ca-key.pem"),
+        release.text(&format!("setup/{original}/ca-key.pem")),
     );
     let ca = certificate(&site["ca"]);
     site["ca"] = valid_today(&ca, &key).into();
@@ -115,18 +153,24 @@ fn copy_ca(release: Release, site: &str, directory: &Path) -> X509 {
     ca
 }
 
-/// Asserts that `now` has every field of `then`. The strings at the JSON pointers `random` may
-/// differ, and the site may have any format that the previous release reads.
+/// Asserts that `now` has every field of `then`. The values at the JSON pointers `random` may
+/// differ, and the site may have a newer format if the previous release reads that format.
 fn assert_same(now: &Value, mut then: Value, random: &[&str]) {
     for pointer in random {
-        let text = now.pointer(pointer).and_then(Value::as_str);
-        *then.pointer_mut(pointer).unwrap() =
-            text.unwrap_or_else(|| panic!("{pointer} is gone")).into();
+        if let Some(then) = then.pointer_mut(pointer) {
+            let now = now
+                .pointer(pointer)
+                .unwrap_or_else(|| panic!("{pointer} is gone"));
+            assert_shaped(now, then, pointer);
+            assert!(!now.is_null(), "{pointer}");
+            then.clone_from(now);
+        }
     }
     let pointer = then.get("site").map_or("/format", |_| "/site/format");
     let format = now.pointer(pointer).and_then(Value::as_u64).unwrap();
     let then_format = then.pointer_mut(pointer).unwrap();
-    assert!((then_format.as_u64().unwrap()..=3).contains(&format));
+    let oldest = then_format.as_u64().unwrap();
+    assert!((oldest..=oldest.max(3)).contains(&format));
     *then_format = format.into();
     assert_has(now, &then);
 }

@@ -27,11 +27,12 @@ pub(super) enum Keys {
 }
 
 impl Keys {
-    /// Loads a sample of store keys. The trigger keys that `init` generates are replaced with
-    /// [`KEY`].
+    /// Loads a sample of store keys. The trigger keys of the samples' other groups, except
+    /// `vip/web`, are replaced with [`KEY`].
     pub(super) fn load(release: Release, file: &str) -> Self {
         let text = release.text(file);
-        let text = text.replace("vip/vip", KEY).replace("vip/api", KEY);
+        let others = ["vip/vip", "vip/api", "service/web/leader"];
+        let text = others.iter().fold(text, |text, key| text.replace(key, KEY));
         Self::parse(file, &text.parse().unwrap())
     }
 

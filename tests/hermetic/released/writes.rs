@@ -1,4 +1,4 @@
-//! Tests that this version writes the same keys, services and sessions as 0.9.
+//! Tests that this version writes the same keys, services and sessions as 0.9 and 0.10.
 //!
 //! Most tests write back what they have read from a sample, so they also fail if the reader drops
 //! a field.
@@ -10,12 +10,13 @@ use vip_core::election::call::{Call, Change};
 use vip_core::election::candidate::{DEMOTION, Demotion};
 use vip_core::election::lock::LockState;
 use vip_store::admin::{Admin, Attribution};
+use vip_store::entries::pause::PauseNote;
 use vip_store::etcd::changes::Writer;
 use vip_store::etcd::lock::session_of;
 use vip_store::reason::NotLeadingReason;
 
 use super::consul::Consul;
-use super::release::{FULL_SETS, Release, V0_5, V0_9};
+use super::release::{FULL_SETS, Release, V0_5, V0_10};
 use super::stores::{Keys, assert_content, binding};
 use super::{KEY, TIMEOUT, assert_has};
 
@@ -172,8 +173,18 @@ async fn switchover_requester_is_unchanged() {
     let consul = Consul::start("{}");
     let _ = Admin::request_switchover(&consul.client, KEY, Some("web3"), "root@vm", TIMEOUT).await;
     let key = format!("{KEY}/switchover-by");
-    for keys in Keys::later(V0_9, "switchover") {
+    for keys in later("switchover") {
         assert_content(consul.written(&key).as_bytes(), keys.text(&key).as_bytes());
+    }
+}
+
+#[test]
+fn pause_is_unchanged() {
+    for file in ["consul-pause.json", "etcd-pause.json"] {
+        let keys = Keys::load(V0_10, file);
+        let pause = keys.group().pause.current.unwrap();
+        let now = PauseNote::of(&pause).to_bytes(pause.leader.as_ref());
+        assert_content(&now, keys.text(&format!("{KEY}/pause")).as_bytes());
     }
 }
 

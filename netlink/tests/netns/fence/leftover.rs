@@ -137,10 +137,17 @@ pub(crate) async fn beside_earlier(world: World) -> Outcome {
     Ok(())
 }
 
-/// Checks that the fence left by a killed leader of version 0.9 is adopted, without orphaning any
-/// set or chain.
+/// Checks that the fence left by a killed leader of version 0.9 or 0.10 is adopted, without
+/// orphaning any set or chain.
 pub(crate) async fn of_previous_release(_: World) -> Outcome {
-    let sample = include_str!("../../../../tests/released/3cdee8f6/fence.nft");
+    adopt_sample(include_str!(
+        "../../../../tests/released/3cdee8f6/fence.nft"
+    ))?;
+    nft("flush ruleset")?;
+    adopt_sample(include_str!("../../../../tests/released/0.10.0/fence.nft"))
+}
+
+fn adopt_sample(sample: &str) -> Outcome {
     Fence::open()?;
     let names = |ruleset: &str| {
         let (mut names, mut table) = (BTreeSet::new(), "");

@@ -1,0 +1,19 @@
+dcs-type: etcd
+dcs-endpoints: [https://10.0.0.5:2379]
+trigger-key: /service/pg/leader
+trigger-value: db1
+ip: 192.0.2.10
+netmask: 24
+interface: bond0
+etcd-user: follower
+etcd-password: secret
+etcd-ca-file: /etc/vip-elector/ca.pem
+etcd-cert-file: /etc/vip-elector/client.pem
+etcd-key-file: /etc/vip-elector/key.pem
+vip-elector:
+  lock-delay: 5s
+  patroni-ca-file: /etc/vip-elector/ca.pem
+  patroni-cert-file: /etc/vip-elector/client.pem
+  patroni-key-file: /etc/vip-elector/key.pem
+  patroni-url: https://127.0.0.1:8008
+  peer-secret-file: /etc/vip-elector/peer-secret
