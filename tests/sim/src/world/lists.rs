@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use vip_core::election::call::{Call, Change};
 use vip_core::election::lease::Lease;
+use vip_core::election::lock::{LockState, VACANT};
 use vip_core::election::rules::Rule;
 use vip_core::election::session::SessionId;
 use vip_core::election::target::VipTarget;
@@ -109,7 +110,11 @@ impl World<'_> {
         let store = self.cluster.newest();
         self.groups[seat.group].lists.retain(|list| {
             let lock = store.lock(list.key).state;
-            let is_active = |voters: &Voters| Some(voters.number) == lock.list();
+            // A standby that repairs a damaged lock links it to the stored list again. No host
+            // trusts that list's lock-delay, because the repaired lock is vacant.
+            let is_repaired =
+                matches!(&lock, LockState::Abandoned { value, .. } if value == VACANT);
+            let is_active = |voters: &Voters| Some(voters.number) == lock.list() && !is_repaired;
             Some(list.index) == lock.index() || list.voters.as_ref().is_some_and(is_active)
         });
         if let Some(violation) = self.beyond_list(seat, end) {

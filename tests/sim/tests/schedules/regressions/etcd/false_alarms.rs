@@ -158,3 +158,26 @@ fn no_false_violation_when_host_writes_before_processing_a_read_response() {
     let faults = [(6_750, 7_660, cut), (6_750, 7_805, Fault::Restore)];
     assert_stays_right(&schedule(Etcd, &hosts, &faults));
 }
+
+/// The lock is overwritten, so a slow read gives the leader a long lease. Meanwhile the lock is
+/// deleted, and a standby repairs it with the stored voter list, which states the short lock-delay.
+/// The checker's bug: it assumed that standbys then wait for only that lock-delay.
+#[test]
+fn no_false_violation_when_repaired_lock_refers_to_list_with_short_lock_delay() {
+    let hosts = [0, 1, 2].map(|number| HostPlan {
+        direct: Some(ms(2_000)),
+        ..host(number)
+    });
+    let slow = NetworkConditions {
+        loss: 0.0,
+        twice: 0.0,
+        late: 0.6,
+        by: ms(800),
+    };
+    let faults = [
+        (10_000, 12_000, Fault::BadNetwork(slow)),
+        (10_010, 12_000, Fault::OverwriteKey(LockKey::Holder)),
+        (10_300, 10_300, Fault::DeleteKeys(Keys::One(LockKey::Lock))),
+    ];
+    assert_stays_right(&schedule(Etcd, &hosts, &faults));
+}
