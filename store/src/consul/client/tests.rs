@@ -1,6 +1,7 @@
-use std::net::{SocketAddr, TcpListener};
+use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
+use tokio::net::TcpSocket;
 use vip_core::election::call::FailureKind;
 
 use super::*;
@@ -358,10 +359,10 @@ fn client(endpoints: &[String]) -> Client {
     Client::new(&access(endpoints)).unwrap()
 }
 
-/// Returns a local address on which no server listens.
+/// Returns an address that refuses connections. Its socket stays bound without listening, so that no
+/// other test's server can get the same port.
 fn dead_address() -> SocketAddr {
-    TcpListener::bind("127.0.0.1:0")
-        .unwrap()
-        .local_addr()
-        .unwrap()
+    let socket = Box::leak(Box::new(TcpSocket::new_v4().unwrap()));
+    socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
+    socket.local_addr().unwrap()
 }
