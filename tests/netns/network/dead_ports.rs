@@ -8,6 +8,7 @@ use libtest_mimic::{Failed, Trial};
 use vip_lab::cluster::{Cluster, Group, Network, Program, ProxyFault, Setup, Store};
 use vip_lab::exodus;
 use vip_lab::netns::Losses;
+use vip_lab::runner::ALONE;
 use vip_lab::time::until;
 
 use crate::DAEMON;
@@ -41,7 +42,7 @@ pub(crate) fn trials() -> Vec<Trial> {
     ];
     let mut trials = Vec::from(tests.map(|(name, test)| Trial::test(name, move || run(1, test))));
     let name = "leader_with_dead_port_hands_over_all_groups_together";
-    trials.push(Trial::test(name, || run(GROUPS, dead_with_groups)));
+    trials.push(Trial::test(name, || run(GROUPS, dead_with_groups)).with_kind(ALONE));
     trials
 }
 
