@@ -6,7 +6,7 @@
 #
 # Expects the package at /tmp/vip-elector/vip-elector.deb. Uses the Consul binary
 # /tmp/vip-elector/consul if it exists, and otherwise downloads Consul. The script can be run again,
-# including with a newer package.
+# including with a newer package. Set VIP_ELECTOR_EMULATE=1 if the VM's CPU is emulated.
 set -euo pipefail
 
 CONSUL_VERSION=1.21.2
@@ -19,6 +19,16 @@ vip=$2
 own=$3
 shift 3
 servers=("$@")
+
+if [[ ${VIP_ELECTOR_EMULATE:-} ]]; then
+  # Emulated VMs cannot keep up with short timers. Consul would elect a new raft leader every few
+  # seconds, and the VIP would keep moving.
+  raft_multiplier=5
+  timers=$'\n  lock-delay: 5s\n  peer-interval: 500ms'
+else
+  raft_multiplier=1
+  timers=
+fi
 
 # Refuse to switch between Consul and etcd, because each would elect a leader, and two hosts would
 # hold the VIP.
@@ -85,8 +95,8 @@ data_dir         = "/var/lib/consul"
 bind_addr        = "$own"
 client_addr      = "127.0.0.1"
 retry_join       = [${join%, }]
-# Detect a dead Consul leader in a second or two: fine where the machines are near each other.
-performance { raft_multiplier = 1 }
+# With 1, a dead Consul leader is detected in a second or two. Consul's default is 5.
+performance { raft_multiplier = $raft_multiplier }
 HCL
   cat > /etc/systemd/system/consul.service << 'UNIT'
 [Unit]
@@ -163,7 +173,7 @@ dcs-endpoints:
 
 vip-elector:
   manage-vip: true
-  check-id: vip-http
+  check-id: vip-http$timers
 YAML
 }
 
@@ -185,7 +195,7 @@ $(printf '  - http://%s:2379\n' "${endpoints[@]}")
 
 vip-elector:
   manage-vip: true
-  health-url: http://127.0.0.1:9000/healthz
+  health-url: http://127.0.0.1:9000/healthz$timers
 YAML
 }
 
