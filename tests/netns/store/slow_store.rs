@@ -59,8 +59,10 @@ pub(crate) fn is_spared(cluster: &Cluster) -> Result<(), Box<dyn Error>> {
     proxies().for_each(|proxy| proxy.set(ProxyFault::LateAnswers(Duration::from_secs(2))));
     let slow = count();
     let sum = |counts: &[u64]| counts.iter().sum::<u64>();
+    // Each periodic request can fall into one window once more than into the other.
+    let limit = sum(&at_rest) + sum(&at_rest) / 30;
     assert!(
-        (1..=sum(&at_rest)).contains(&sum(&slow)),
+        (1..=limit).contains(&sum(&slow)),
         "{slow:?} requests, and {at_rest:?} at rest"
     );
     let window = start..Instant::now();
